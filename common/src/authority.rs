@@ -65,7 +65,7 @@ pub enum ApprovableDecision {
     Appointment {
         /// The authority.
         authority: Authority,
-        /// The owner set that appoints it: see [`OwnersCharter::owner_set_epoch`].
+        /// The owner set that appoints it: see [`OwnersCharter::last_share_change_epoch`].
         #[serde(rename = "owners_since")]
         owner_set_epoch: Epoch,
     },
@@ -206,9 +206,11 @@ impl OfflineKeys {
 )]
 pub struct Appointment {
     /// Generation of the key, from 1.
-    pub generation: u64,
+    #[serde(rename = "generation")]
+    pub authority_generation: u64,
     /// The key.
-    pub key: PublicKey,
+    #[serde(rename = "key")]
+    pub authority_key: PublicKey,
     /// Approvals by holders of offline keys, and by owners.
     pub approvals: Vec<Approval>,
 }
@@ -216,7 +218,7 @@ pub struct Appointment {
 impl Appointment {
     /// Returns the generation that an appointment states, unverified; 0 without an appointment.
     pub fn generation_of(appointment: Option<&Self>) -> u64 {
-        appointment.map_or(0, |appointment| appointment.generation)
+        appointment.map_or(0, |appointment| appointment.authority_generation)
     }
 
     /// Returns whether there are more approvals than there can be signers. Anybody can add
@@ -228,8 +230,8 @@ impl Appointment {
     /// Returns the authority that this appointment names, unverified.
     pub fn authority(&self) -> Authority {
         Authority {
-            generation: self.generation,
-            key: self.key,
+            generation: self.authority_generation,
+            key: self.authority_key,
         }
     }
 
@@ -237,15 +239,15 @@ impl Appointment {
     pub fn decision_of_owners(&self, charter: &OwnersCharter) -> ApprovableDecision {
         ApprovableDecision::Appointment {
             authority: self.authority(),
-            owner_set_epoch: charter.owner_set_epoch,
+            owner_set_epoch: charter.last_share_change_epoch,
         }
     }
 
     /// Returns the decision that holders of offline keys approve.
     pub fn decision(&self) -> ApprovableDecision {
         ApprovableDecision::Authority {
-            key_generation: self.generation,
-            key: self.key,
+            key_generation: self.authority_generation,
+            key: self.authority_key,
         }
     }
 }
@@ -332,7 +334,7 @@ impl GenesisAuthorities {
 
         // The charter already records ("anchors") this authority, so its appointment stays valid
         // even if the owners who signed it have been replaced.
-        if charter.anchored_authority == Some(authority) {
+        if charter.authority_recorded_on_chain == Some(authority) {
             return true;
         }
 
@@ -364,7 +366,7 @@ impl GenesisAuthorities {
             RecordKind::Recovery | RecordKind::Forced
         );
         let anchors_signer = |charter: &OwnersCharter| {
-            charter.anchored_authority == appointment.map(Appointment::authority)
+            charter.authority_recorded_on_chain == appointment.map(Appointment::authority)
         };
         let has_valid_anchor = began_as_draft || signed.record.charter().is_none_or(anchors_signer);
         if !has_valid_anchor {
@@ -613,8 +615,8 @@ mod tests {
         };
         let appoint = |generation, seeds: &[u8]| {
             let mut appointment = Appointment {
-                generation,
-                key: key(8).public(),
+                authority_generation: generation,
+                authority_key: key(8).public(),
                 approvals: Vec::new(),
             };
             appointment.approvals = approvals(&appointment.decision(), seeds);
@@ -630,7 +632,7 @@ mod tests {
         assert_eq!(generation(Some(&appoint(2, &[1, 9]))), None);
         assert_eq!(generation(Some(&appoint(0, &[1, 2]))), None);
         let mut raised = appoint(2, &[1, 2]);
-        raised.generation = 3;
+        raised.authority_generation = 3;
         assert_eq!(
             generation(Some(&raised)),
             None,

@@ -74,7 +74,8 @@ pub struct CommitCertificate {
     /// block, so nothing may be derived from it.
     pub round: Round,
     /// Hash of the block.
-    pub block: Hash,
+    #[serde(rename = "block")]
+    pub block_hash: Hash,
     /// Signers with their precommit signatures, each signer once.
     pub signatures: Vec<(PublicKey, Signature)>,
 }
@@ -120,7 +121,7 @@ impl CommitCertificate {
                     height: self.height,
                     round: self.round,
                     kind: VoteKind::Precommit,
-                    block: Some(self.block),
+                    block_hash: Some(self.block_hash),
                     validator: *validator,
                 },
                 signature: *signature,
@@ -144,7 +145,7 @@ impl CommitCertificate {
     ) -> Result<(), CertificateError> {
         verify_quorum(
             &self.signatures,
-            (self.epoch, self.height, self.round, self.block),
+            (self.epoch, self.height, self.round, self.block_hash),
             VoteKind::Precommit,
             chain,
             validators,
@@ -258,7 +259,7 @@ mod tests {
             epoch: Epoch(0),
             height,
             round,
-            block,
+            block_hash: block,
             signatures: signers.iter().map(sign).collect(),
         }
     }
@@ -312,7 +313,7 @@ mod tests {
         );
         assert_eq!(
             check(CommitCertificate {
-                block: Hash([6; 32]),
+                block_hash: Hash([6; 32]),
                 ..good.clone()
             }),
             bad

@@ -11,13 +11,13 @@ use crate::{BlockRanges, Height, TimelineAncestry};
 /// The copies of one chain's blocks. `H` identifies a holder.
 #[derive(Clone, Debug)]
 pub struct BlockCopies<H> {
-    holders: Vec<(H, BlockRanges)>,
+    blocks_by_holder: Vec<(H, BlockRanges)>,
 }
 
 impl<H> Default for BlockCopies<H> {
     fn default() -> Self {
         Self {
-            holders: Vec::new(),
+            blocks_by_holder: Vec::new(),
         }
     }
 }
@@ -27,7 +27,7 @@ impl<H> Default for BlockCopies<H> {
 impl<H> FromIterator<(H, BlockRanges)> for BlockCopies<H> {
     fn from_iter<I: IntoIterator<Item = (H, BlockRanges)>>(holders: I) -> Self {
         Self {
-            holders: holders.into_iter().collect(),
+            blocks_by_holder: holders.into_iter().collect(),
         }
     }
 }
@@ -35,12 +35,15 @@ impl<H> FromIterator<(H, BlockRanges)> for BlockCopies<H> {
 impl<H> BlockCopies<H> {
     /// Adds a holder with its blocks.
     pub fn add(&mut self, holder: H, blocks: BlockRanges) {
-        self.holders.push((holder, blocks));
+        self.blocks_by_holder.push((holder, blocks));
     }
 
     /// Returns the blocks that have at least one copy.
     pub fn held_blocks(&self) -> BlockRanges {
-        let ranges = self.holders.iter().flat_map(|(_, blocks)| blocks.iter());
+        let ranges = self
+            .blocks_by_holder
+            .iter()
+            .flat_map(|(_, blocks)| blocks.iter());
         let bounds = ranges.map(|range| [Height(*range.start()), Height(*range.end())]);
         Vec::from_iter(bounds).into()
     }
@@ -57,7 +60,7 @@ impl<H> BlockCopies<H> {
         // far.
         let mut at_least = vec![BlockRanges::default(); needed + 1];
         at_least[0] = blocks.clone();
-        for (_, held) in &self.holders {
+        for (_, held) in &self.blocks_by_holder {
             // Go from high counts to low ones, so that this holder adds only one copy of a block.
             for count in (1..=needed).rev() {
                 let gained = at_least[count - 1].intersection(held);
@@ -81,7 +84,7 @@ impl<H> BlockCopies<H> {
 
     /// Returns the holders that have every one of `blocks`.
     pub fn holders_of_all<'a>(&'a self, blocks: &'a BlockRanges) -> impl Iterator<Item = &'a H> {
-        self.holders
+        self.blocks_by_holder
             .iter()
             .filter(|(_, held)| blocks.without(held).is_empty())
             .map(|(holder, _)| holder)
@@ -89,7 +92,7 @@ impl<H> BlockCopies<H> {
 
     /// Returns the holders that have at least one of `blocks`.
     pub fn holders_of_any<'a>(&'a self, blocks: &'a BlockRanges) -> impl Iterator<Item = &'a H> {
-        self.holders
+        self.blocks_by_holder
             .iter()
             .filter(|(_, held)| !blocks.intersection(held).is_empty())
             .map(|(holder, _)| holder)
@@ -166,7 +169,7 @@ mod tests {
     fn blocks_of_an_abandoned_timeline_do_not_count_as_copies() {
         let original = TimelineAncestry::default();
         let restarted = TimelineAncestry(vec![Timeline {
-            epoch: Epoch(64),
+            first_epoch: Epoch(64),
             first_record_hash: Hash([1; 32]),
             first_height: Height(6),
             adopted_block_hash: None,

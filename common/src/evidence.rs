@@ -125,7 +125,7 @@ mod tests {
             height: Height(5),
             round: Round(0),
             kind: VoteKind::Precommit,
-            block: Some(Hash([1; 32])),
+            block_hash: Some(Hash([1; 32])),
             validator: key().public(),
         };
         change(&mut vote);
@@ -138,7 +138,7 @@ mod tests {
             epoch: Epoch(1),
             height: Height(5),
             round: Round(0),
-            block: Hash([1; 32]),
+            block_hash: Hash([1; 32]),
             valid_round: None,
             proposer: key().public(),
         };
@@ -157,10 +157,10 @@ mod tests {
             ("the same vote", |_| {}, false),
             (
                 "another block",
-                |vote| vote.block = Some(Hash([2; 32])),
+                |vote| vote.block_hash = Some(Hash([2; 32])),
                 true,
             ),
-            ("nil", |vote| vote.block = None, true),
+            ("nil", |vote| vote.block_hash = None, true),
             ("a prevote", |vote| vote.kind = VoteKind::Prevote, false),
             ("another round", |vote| vote.round = Round(1), false),
             ("another height", |vote| vote.height = Height(6), false),
@@ -185,11 +185,11 @@ mod tests {
         };
         let mut evidence = EquivocationEvidence::Votes {
             first: vote(|_| {}),
-            second: vote(|vote| vote.block = None),
+            second: vote(|vote| vote.block_hash = None),
         };
         assert!(!evidence.verify(&other), "of another chain");
         if let EquivocationEvidence::Votes { second, .. } = &mut evidence {
-            second.vote.block = Some(Hash([4; 32]));
+            second.vote.block_hash = Some(Hash([4; 32]));
         }
         assert!(!evidence.verify(&CHAIN), "forged");
     }
@@ -199,7 +199,11 @@ mod tests {
         type Change = fn(&mut Proposal);
         let table: [(&str, Change, bool); 4] = [
             ("the same proposal", |_| {}, false),
-            ("another block", |made| made.block = Hash([2; 32]), true),
+            (
+                "another block",
+                |made| made.block_hash = Hash([2; 32]),
+                true,
+            ),
             ("another round", |made| made.round = Round(1), false),
             ("another height", |made| made.height = Height(6), false),
         ];

@@ -30,8 +30,8 @@ pub struct Frontier {
     /// Height of the last block.
     pub height: Height,
     /// Hash of the last block; absent if it is not known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hash: Option<Hash>,
+    #[serde(rename = "hash", default, skip_serializing_if = "Option::is_none")]
+    pub block_hash: Option<Hash>,
 }
 
 /// What a copy of the chain lacks, compared with the frontier.
@@ -58,7 +58,7 @@ impl Frontier {
             timeline: None,
             epoch,
             height,
-            hash: None,
+            block_hash: None,
         }
     }
 
@@ -75,7 +75,7 @@ impl Frontier {
     #[must_use]
     pub const fn with_hash(self, hash: Hash) -> Self {
         Self {
-            hash: Some(hash),
+            block_hash: Some(hash),
             ..self
         }
     }
@@ -96,8 +96,8 @@ impl Frontier {
         // A timeline has only one block at each height, and so has an epoch. Two hashes at one
         // height of the same timeline or epoch therefore mean a fork.
         let hashes_differ = self
-            .hash
-            .zip(copy.hash)
+            .block_hash
+            .zip(copy.block_hash)
             .is_some_and(|(own, other)| own != other);
         let has_other_block = self.height == copy.height && hashes_differ;
         if has_other_block && (is_same_timeline || self.epoch == copy.epoch) {
@@ -127,7 +127,7 @@ impl Frontier {
 
 impl From<&CommitCertificate> for Frontier {
     fn from(certificate: &CommitCertificate) -> Self {
-        Self::new(certificate.epoch, certificate.height).with_hash(certificate.block)
+        Self::new(certificate.epoch, certificate.height).with_hash(certificate.block_hash)
     }
 }
 

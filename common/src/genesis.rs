@@ -156,28 +156,33 @@ pub struct ConsensusTiming {
     pub min_block_interval_ms: u64,
     /// Pause after a block at light load; the leader shortens it as the load grows. It has no
     /// effect if `minBlockIntervalMs` is above 0. Release 0.2 refuses a genesis with this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub batch_timeout_ms: Option<u64>,
+    #[serde(rename = "batchTimeoutMs", skip_serializing_if = "Option::is_none")]
+    pub light_load_block_pause_ms: Option<u64>,
     /// Timeout for the proposal in round 0.
-    pub propose_ms: u64,
+    #[serde(rename = "proposeMs")]
+    pub propose_timeout_ms: u64,
     /// Timeout for the remaining prevotes in round 0.
-    pub prevote_ms: u64,
+    #[serde(rename = "prevoteMs")]
+    pub prevote_timeout_ms: u64,
     /// Timeout for the remaining precommits in round 0.
-    pub precommit_ms: u64,
+    #[serde(rename = "precommitMs")]
+    pub precommit_timeout_ms: u64,
     /// Increase of each timeout with each further round.
-    pub round_delta_ms: u64,
+    #[serde(rename = "roundDeltaMs")]
+    pub timeout_increase_per_round_ms: u64,
     /// Upper bound of every timeout.
     pub max_timeout_ms: u64,
     /// Interval at which the votes of an unfinished round are sent again.
-    pub rebroadcast_ms: u64,
+    #[serde(rename = "rebroadcastMs")]
+    pub rebroadcast_interval_ms: u64,
     /// Length of the veto: a node refuses to seal its epoch for this long after the last block that
     /// votes decided, and after the last heartbeats of a quorum.
     pub seal_veto_ms: u64,
     /// A shorter veto, which applies once validators have seen so many others exit that no quorum
     /// is left. If absent, the full veto always applies. Release 0.2 refuses a genesis with this
     /// field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub exit_veto_ms: Option<u64>,
+    #[serde(rename = "exitVetoMs", skip_serializing_if = "Option::is_none")]
+    pub seal_veto_after_exits_ms: Option<u64>,
 }
 
 /// Shortest veto that heartbeats between validators, sent once a second, can keep renewing.
@@ -194,7 +199,7 @@ impl ConsensusTiming {
     /// Returns the longest pause after a block while transactions wait.
     pub fn max_pause_ms(&self) -> u64 {
         match self.min_block_interval_ms {
-            0 => self.batch_timeout_ms.unwrap_or(0),
+            0 => self.light_load_block_pause_ms.unwrap_or(0),
             interval => interval,
         }
     }
@@ -209,7 +214,7 @@ impl ConsensusTiming {
     /// Returns whether validators exchange heartbeats between blocks. Releases without heartbeats
     /// refuse every genesis for which this is true.
     pub fn has_heartbeats(&self) -> bool {
-        self.exit_veto_ms.is_some() || self.has_rare_blocks()
+        self.seal_veto_after_exits_ms.is_some() || self.has_rare_blocks()
     }
 
     /// Returns the longest interval between empty blocks at which either blocks or heartbeats keep
@@ -235,15 +240,15 @@ impl Default for ConsensusTiming {
         Self {
             empty_block_interval_ms: 5_000,
             min_block_interval_ms: 0,
-            batch_timeout_ms: None,
-            propose_ms: 600,
-            prevote_ms: 300,
-            precommit_ms: 300,
-            round_delta_ms: 200,
+            light_load_block_pause_ms: None,
+            propose_timeout_ms: 600,
+            prevote_timeout_ms: 300,
+            precommit_timeout_ms: 300,
+            timeout_increase_per_round_ms: 200,
             max_timeout_ms: 3_000,
-            rebroadcast_ms: 700,
+            rebroadcast_interval_ms: 700,
             seal_veto_ms: 15_000,
-            exit_veto_ms: None,
+            seal_veto_after_exits_ms: None,
         }
     }
 }
@@ -272,8 +277,8 @@ pub struct AxolotlGenesis {
     /// Validators of epoch 0, in list order, with equal voting power.
     pub validators: Vec<Member>,
     /// The rule that determines how many validators form a quorum.
-    #[serde(default)]
-    pub quorum: QuorumRule,
+    #[serde(rename = "quorum", default)]
+    pub quorum_rule: QuorumRule,
     /// Key that signs epoch records. Without this key the membership is fixed for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority_key: Option<PublicKey>,
@@ -291,8 +296,12 @@ pub struct AxolotlGenesis {
     /// How long validators must have known of a change of the validator set before they vote for
     /// it, in milliseconds. A change that only replaces silent validators does not wait. Without
     /// offline keys there is no delay, because nobody could stop the change during it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub change_delay_ms: Option<u64>,
+    #[serde(
+        rename = "changeDelayMs",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub unapproved_change_delay_ms: Option<u64>,
     /// Timeouts and block intervals.
     #[serde(default)]
     pub timing: ConsensusTiming,
@@ -302,15 +311,23 @@ pub struct AxolotlGenesis {
     /// Number of blocks of a term after which its leader may name a successor. If set, terms start
     /// with each validator in turn. If absent, as on chains of earlier releases, no leader names a
     /// successor.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub min_term_blocks: Option<u64>,
+    #[serde(
+        rename = "minTermBlocks",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub min_leader_term_blocks: Option<u64>,
     /// Largest encoded block, bytes.
     #[serde(default = "default_max_block_bytes")]
     pub max_block_bytes: u64,
     /// Limit on the bytes of logs in a block. A log counts 20 bytes, 32 for each topic, and its
     /// data. If absent, as on chains of earlier releases, only gas limits the logs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_log_bytes: Option<u64>,
+    #[serde(
+        rename = "maxLogBytes",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub max_log_bytes_per_block: Option<u64>,
     /// Lowest base fee, wei. At 0 gas is free: the base fee is 0 in every block, however full.
     #[serde(default = "default_base_fee_floor")]
     pub base_fee_floor: u64,
@@ -336,12 +353,20 @@ pub struct AxolotlGenesis {
     pub requires_account_roles: bool,
     /// Whether the authority signs the short form of records and directives. Releases before 0.6
     /// refuse a genesis with this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub short_signatures: bool,
+    #[serde(
+        rename = "shortSignatures",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub authority_signs_short_form: bool,
     /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain
     /// depends on it. Releases before 0.6 refuse a genesis with this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub compact_storage: bool,
+    #[serde(
+        rename = "compactStorage",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub uses_compact_storage: bool,
     /// Largest contract that can be deployed, bytes; init code may be twice as long. By default
     /// 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -421,13 +446,13 @@ pub fn text_after_accounts(document: &Value) -> Option<String> {
     Some(text)
 }
 
-/// A genesis document whose `axolotl` object has been read and checked.
+/// A genesis document whose `axolotl_section` object has been read and checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisDocument {
-    value: Value,
-    axolotl: AxolotlGenesis,
+    json: Value,
+    axolotl_section: AxolotlGenesis,
     chain: ChainRef,
-    origin: Origin,
+    genesis_height: Origin,
 }
 
 impl GenesisDocument {
@@ -485,31 +510,31 @@ impl GenesisDocument {
             genesis_hash: hash,
         };
         Ok(Self {
-            value,
-            axolotl,
+            json: value,
+            axolotl_section: axolotl,
             chain,
-            origin,
+            genesis_height: origin,
         })
     }
 
     /// Returns the whole document.
     pub fn value(&self) -> &Value {
-        &self.value
+        &self.json
     }
 
     /// Returns whether the document contains its accounts. Otherwise they are only in its file.
     pub fn has_alloc(&self) -> bool {
-        self.value.get("alloc").is_some()
+        self.json.get("alloc").is_some()
     }
 
     /// Returns whether release 0.1 may have started a chain from the document: see [`is_legacy`].
     pub fn is_legacy(&self) -> bool {
-        is_legacy(&self.value["axolotl"])
+        is_legacy(&self.json["axolotl"])
     }
 
     /// Returns the `axolotl` object.
     pub fn axolotl(&self) -> &AxolotlGenesis {
-        &self.axolotl
+        &self.axolotl_section
     }
 
     /// Returns the SHA-256 of the canonical form.
@@ -524,16 +549,16 @@ impl GenesisDocument {
 
     /// Returns the height of the genesis block.
     pub fn origin(&self) -> Origin {
-        self.origin
+        self.genesis_height
     }
 
     /// Returns the record of epoch 0.
     pub fn first_epoch_record(&self) -> EpochRecord {
-        let ownership = self.axolotl.ownership();
+        let ownership = self.axolotl_section.ownership();
         EpochRecord {
-            base_height: self.origin.height(),
+            base_height: self.genesis_height.height(),
             ownership: ownership.expect("the document was checked").map(Box::new),
-            ..EpochRecord::genesis(&self.chain, self.axolotl.validators.clone())
+            ..EpochRecord::genesis(&self.chain, self.axolotl_section.validators.clone())
         }
     }
 }
@@ -617,7 +642,7 @@ impl AxolotlGenesis {
 
         let mut ownership = FoundingOwner::ownership(&self.owners, &self.validators)?;
         ownership.charter = self.fault_model.map(OwnersCharter::from);
-        ownership.check_quorum(self.quorum)?;
+        ownership.check_quorum(self.quorum_rule)?;
         Ok(Some(ownership))
     }
 
@@ -629,7 +654,10 @@ impl AxolotlGenesis {
         if self.offline_keys.is_none() {
             return Duration::ZERO;
         }
-        Duration::from_millis(self.change_delay_ms.unwrap_or(DEFAULT_CHANGE_DELAY_MS))
+        Duration::from_millis(
+            self.unapproved_change_delay_ms
+                .unwrap_or(DEFAULT_CHANGE_DELAY_MS),
+        )
     }
 
     /// Checks that the values are consistent, and returns the first fault.
@@ -666,11 +694,11 @@ impl AxolotlGenesis {
         let timing = &self.timing;
         let must_be_positive = [
             timing.empty_block_interval_ms,
-            timing.propose_ms,
-            timing.prevote_ms,
-            timing.precommit_ms,
+            timing.propose_timeout_ms,
+            timing.prevote_timeout_ms,
+            timing.precommit_timeout_ms,
             timing.max_timeout_ms,
-            timing.rebroadcast_ms,
+            timing.rebroadcast_interval_ms,
             timing.seal_veto_ms,
         ];
         if must_be_positive.contains(&0) {
@@ -682,7 +710,10 @@ impl AxolotlGenesis {
 
         // A validator refuses to seal (to stop voting for a recovery) for a veto period after the
         // last sign that the chain is alive. That period must not run out on a healthy chain.
-        if timing.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
+        if timing
+            .seal_veto_after_exits_ms
+            .is_some_and(|veto| veto < MIN_VETO_MS)
+        {
             let fault = GenesisFieldFault::ExitVetoTooShort;
             return Err(field_error("axolotl.timing.exitVetoMs", fault));
         }
@@ -740,7 +771,7 @@ impl AxolotlGenesis {
             ));
         }
 
-        let delay_ms = self.change_delay_ms.unwrap_or_default();
+        let delay_ms = self.unapproved_change_delay_ms.unwrap_or_default();
         if delay_ms > MAX_CHANGE_DELAY_MS {
             let allowed = 0..=MAX_CHANGE_DELAY_MS;
             return Err(range_error("axolotl.changeDelayMs", allowed));
@@ -759,7 +790,7 @@ impl AxolotlGenesis {
                 GenesisFieldFault::Zero,
             ));
         }
-        if self.min_term_blocks == Some(0) {
+        if self.min_leader_term_blocks == Some(0) {
             return Err(field_error(
                 "axolotl.minTermBlocks",
                 GenesisFieldFault::Zero,
@@ -793,7 +824,7 @@ impl AxolotlGenesis {
             check_range("axolotl.maxCodeBytes", bytes, MAX_CODE_BYTES_RANGE)?;
         }
 
-        if let Some(bytes) = self.max_log_bytes
+        if let Some(bytes) = self.max_log_bytes_per_block
             && bytes < MIN_MAX_LOG_BYTES
         {
             let fault = GenesisFieldFault::MaxLogBytesTooLow(bytes);
@@ -857,7 +888,9 @@ pub fn chain_config(chain_id: u64) -> Value {
 /// without a chain id, which development tools send.
 pub fn dev_genesis(axolotl: &AxolotlGenesis, timestamp: u64) -> Value {
     let mut axolotl = axolotl.clone();
-    axolotl.max_log_bytes.get_or_insert(DEFAULT_MAX_LOG_BYTES);
+    axolotl
+        .max_log_bytes_per_block
+        .get_or_insert(DEFAULT_MAX_LOG_BYTES);
     axolotl.allows_unprotected_transactions = true;
 
     serde_json::json!({

@@ -7,7 +7,7 @@ use std::io;
 
 use borsh::BorshDeserialize;
 
-use crate::{FinalityProof, SignedRecord, recovery::RegistryPromises};
+use crate::{FinalityProof, SignedRecord, recovery::PromisesToRegistry};
 
 /// The encoding of the fields that a legacy record lacks at its end: no appointment (one byte), and
 /// an empty list of approvals (four bytes).
@@ -57,14 +57,14 @@ fn decode_ending_in_record<T: BorshDeserialize>(
 ///
 /// # Errors
 /// When the bytes are in neither.
-pub fn decode_promises(bytes: &[u8]) -> io::Result<RegistryPromises> {
-    RegistryPromises::try_from_slice(bytes).or_else(|error| {
+pub fn decode_promises(bytes: &[u8]) -> io::Result<PromisesToRegistry> {
+    PromisesToRegistry::try_from_slice(bytes).or_else(|error| {
         let (accepted_start, promised_ballot) =
             BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
-        Ok(RegistryPromises {
-            accepted_start,
+        Ok(PromisesToRegistry {
+            accepted_registry_start: accepted_start,
             promised_ballot,
-            ..RegistryPromises::default()
+            ..PromisesToRegistry::default()
         })
     })
 }

@@ -60,7 +60,7 @@ pub use fault_model::FaultModel;
 pub use forks::{Fork, ForkActivation, ForkChange, ForkSchedule};
 pub use frontier::{Frontier, FrontierGap, FrontierProofs};
 pub use ids::{ChainId, ChainRef, Epoch, Hash, Height, NodeId, ProcessId, Round, VolumeId};
-pub use mandate::AuthorityMandate;
+pub use mandate::LastObeyedAuthority;
 pub use membership::{EpochRecord, Member, SignedRecord, ValidatorSet};
 pub use origin::Origin;
 pub use params::{ChainParams, ParamsChange, ParamsSchedule};

@@ -119,8 +119,9 @@ pub fn default_gas_limit(timing: &ConsensusTiming) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms ({gas_limit} / {} Mgas/s), \
-     and a round leaves {round_execution_ms} ms for it (({max_timeout_ms} - {EXCHANGE_MS}) / 2); blocks will need several \
-     rounds under load; lower gasLimit to {gas_limit_max} or raise axolotl.timing.maxTimeoutMs to {needed_timeout_ms}",
+     and a round leaves {execution_time_per_round_ms} ms for it (({max_timeout_ms} - {EXCHANGE_MS}) / 2); blocks will need several \
+     rounds under load; lower gasLimit to {max_gas_limit_for_timeouts} or raise axolotl.timing.maxTimeoutMs to \
+     {needed_max_timeout_ms}",
     SLOWEST_GAS_PER_MS / 1_000
 )]
 pub struct SlowBlocksWarning {
@@ -129,13 +130,13 @@ pub struct SlowBlocksWarning {
     /// Execution time of the slowest block, milliseconds.
     pub slowest_block_ms: u64,
     /// Time that a round has for execution, milliseconds.
-    pub round_execution_ms: u64,
+    pub execution_time_per_round_ms: u64,
     /// The chain's longest timeout, milliseconds.
     pub max_timeout_ms: u64,
     /// The largest gas limit for these timeouts.
-    pub gas_limit_max: u64,
+    pub max_gas_limit_for_timeouts: u64,
     /// The longest timeout that this gas limit needs, milliseconds.
-    pub needed_timeout_ms: u64,
+    pub needed_max_timeout_ms: u64,
 }
 
 /// Checks that the slowest block can be executed within a round.
@@ -155,10 +156,10 @@ pub fn check_execution_time(
     Err(SlowBlocksWarning {
         gas_limit,
         slowest_block_ms: slowest_ms,
-        round_execution_ms: execution_budget_ms(timing),
+        execution_time_per_round_ms: execution_budget_ms(timing),
         max_timeout_ms: timing.max_timeout_ms,
-        gas_limit_max,
-        needed_timeout_ms: slowest_ms.saturating_mul(2).saturating_add(EXCHANGE_MS),
+        max_gas_limit_for_timeouts: gas_limit_max,
+        needed_max_timeout_ms: slowest_ms.saturating_mul(2).saturating_add(EXCHANGE_MS),
     })
 }
 
@@ -171,7 +172,7 @@ pub struct BlockLimits {
     pub max_block_bytes: u64,
     /// Limit on the bytes of logs in a block. If `None`, as on chains of earlier releases, only gas
     /// limits the logs.
-    pub max_log_bytes: Option<u64>,
+    pub max_log_bytes_per_block: Option<u64>,
 }
 
 /// The size of the largest block record that a chain's limits permit, in bytes for each part.
@@ -182,13 +183,13 @@ pub struct MaxStoredBlockSize {
     /// The epoch record that the block may carry.
     pub epoch_record_bytes: u64,
     /// The proof that the block is final.
-    pub proof_bytes: u64,
+    pub finality_proof_bytes: u64,
     /// Encoded logs.
-    pub log_bytes: u64,
+    pub event_log_bytes: u64,
     /// Receipts without their logs, and senders.
     pub receipt_bytes: u64,
     /// Prefix of the record.
-    pub prefix_bytes: u64,
+    pub record_prefix_bytes: u64,
 }
 
 impl MaxStoredBlockSize {
@@ -197,10 +198,10 @@ impl MaxStoredBlockSize {
         [
             self.block_bytes,
             self.epoch_record_bytes,
-            self.proof_bytes,
-            self.log_bytes,
+            self.finality_proof_bytes,
+            self.event_log_bytes,
             self.receipt_bytes,
-            self.prefix_bytes,
+            self.record_prefix_bytes,
         ]
         .into_iter()
         .fold(0, u64::saturating_add)
@@ -213,7 +214,7 @@ pub struct UnstorableBlockError {
     /// The chain's limits.
     pub limits: BlockLimits,
     /// Size of the largest block record under these limits.
-    pub largest_record: MaxStoredBlockSize,
+    pub max_stored_block_size: MaxStoredBlockSize,
     /// Largest gas limit with the other limits as they are; `None` when there is none.
     pub max_storable_gas_limit: Option<u64>,
 }
@@ -221,8 +222,8 @@ pub struct UnstorableBlockError {
 impl std::fmt::Display for UnstorableBlockError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let limits = &self.limits;
-        let size = &self.largest_record;
-        let logs = match limits.max_log_bytes {
+        let size = &self.max_stored_block_size;
+        let logs = match limits.max_log_bytes_per_block {
             None => format!("{} gas / {LOG_GAS_PER_BYTE}", limits.gas_limit),
             Some(max_log_bytes) => format!(
                 "the lesser of {} gas / {LOG_GAS_PER_BYTE} and maxLogBytes {max_log_bytes} with their frames",
@@ -235,10 +236,10 @@ impl std::fmt::Display for UnstorableBlockError {
              + receipts and senders {} + prefix {} = {} bytes > {MAX_BLOCK_RECORD_BYTES} bytes of a record of the block log; ",
             size.block_bytes,
             size.epoch_record_bytes,
-            size.proof_bytes,
-            size.log_bytes,
+            size.finality_proof_bytes,
+            size.event_log_bytes,
             size.receipt_bytes,
-            size.prefix_bytes,
+            size.record_prefix_bytes,
             size.total(),
         )?;
 
@@ -247,7 +248,7 @@ impl std::fmt::Display for UnstorableBlockError {
             Some(max_gas_limit) => write!(f, "lower gasLimit to {max_gas_limit} or less")?,
             None => write!(f, "lower axolotl.maxLogBytes")?,
         }
-        if limits.max_log_bytes.is_none() {
+        if limits.max_log_bytes_per_block.is_none() {
             write!(
                 f,
                 ", or bound the logs with axolotl.maxLogBytes (such as {DEFAULT_MAX_LOG_BYTES})"
@@ -269,10 +270,10 @@ impl BlockLimits {
         MaxStoredBlockSize {
             block_bytes: self.max_block_bytes,
             epoch_record_bytes: (MAX_RECORD_BYTES + RLP_HEAD_BYTES) as u64,
-            proof_bytes: MAX_PROOF_BYTES as u64,
-            log_bytes,
+            finality_proof_bytes: MAX_PROOF_BYTES as u64,
+            event_log_bytes: log_bytes,
             receipt_bytes: transaction_count.saturating_mul(RECEIPT_BYTES),
-            prefix_bytes: BLOCK_RECORD_PREFIX_BYTES as u64,
+            record_prefix_bytes: BLOCK_RECORD_PREFIX_BYTES as u64,
         }
     }
 
@@ -282,7 +283,7 @@ impl BlockLimits {
         // 33 + 33 t + d bytes, so every byte costs at least 8 gas. Gas refunds do not change that,
         // because no refund exceeds the cost of the operation that it refunds.
         let bound_by_gas = self.gas_limit / LOG_GAS_PER_BYTE;
-        let Some(max_log_bytes) = self.max_log_bytes else {
+        let Some(max_log_bytes) = self.max_log_bytes_per_block else {
             return bound_by_gas;
         };
 
@@ -304,7 +305,7 @@ impl BlockLimits {
         }
 
         let other_parts = MaxStoredBlockSize {
-            log_bytes: 0,
+            event_log_bytes: 0,
             receipt_bytes: 0,
             ..self.largest_record()
         };
@@ -322,7 +323,7 @@ impl BlockLimits {
         }
         Err(UnstorableBlockError {
             limits: *self,
-            largest_record,
+            max_stored_block_size: largest_record,
             max_storable_gas_limit: self.largest_storable_gas_limit(),
         })
     }
@@ -354,7 +355,7 @@ mod tests {
         BlockLimits {
             gas_limit,
             max_block_bytes,
-            max_log_bytes,
+            max_log_bytes_per_block: max_log_bytes,
         }
     }
 
@@ -367,7 +368,7 @@ mod tests {
         assert_eq!(check_execution_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
         let slow = check_execution_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
         assert_eq!(
-            (slow.slowest_block_ms, slow.round_execution_ms),
+            (slow.slowest_block_ms, slow.execution_time_per_round_ms),
             (1_201, 1_200)
         );
         let slow = check_execution_time(300_000_000, &timing).unwrap_err();
@@ -378,7 +379,7 @@ mod tests {
              to 20400000 or raise axolotl.timing.maxTimeoutMs to 35896"
         );
         let patient = ConsensusTiming {
-            max_timeout_ms: slow.needed_timeout_ms,
+            max_timeout_ms: slow.needed_max_timeout_ms,
             ..timing.clone()
         };
         assert_eq!(check_execution_time(300_000_000, &patient), Ok(()));
@@ -408,7 +409,7 @@ mod tests {
         for (gas_limit, max_block_bytes, max_log_bytes, refused) in table {
             let case = limits(gas_limit, max_block_bytes, max_log_bytes);
             let most = case.check().err().map(|error| {
-                assert_eq!(error.largest_record, case.largest_record());
+                assert_eq!(error.max_stored_block_size, case.largest_record());
                 error.max_storable_gas_limit.unwrap()
             });
             assert_eq!(most, refused, "{case:?}");
@@ -424,7 +425,7 @@ mod tests {
         let none = limits(i64::MAX as u64, 60 << 20, Some(60 << 20))
             .check()
             .unwrap_err();
-        assert!(none.largest_record.total() > MAX_BLOCK_RECORD_BYTES as u64);
+        assert!(none.max_stored_block_size.total() > MAX_BLOCK_RECORD_BYTES as u64);
     }
 
     #[test]

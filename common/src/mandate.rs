@@ -13,18 +13,18 @@ use crate::{authority::Authority, ids::Epoch, membership::ValidatorSet, mutant};
 
 /// An appointment by owners that no record had anchored when a node accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct UnanchoredAppointment {
+pub struct AppointmentNotYetOnChain {
     authority: Authority,
     /// The first epoch of the owners who made the appointment.
-    owner_set_epoch: Epoch,
+    appointing_owners_epoch: Epoch,
 }
 
-impl UnanchoredAppointment {
+impl AppointmentNotYetOnChain {
     /// Returns whether the record of these validators anchors the appointment.
     pub fn is_anchored(&self, validators: &ValidatorSet) -> bool {
         validators
             .charter()
-            .is_some_and(|charter| charter.anchored_authority == Some(self.authority))
+            .is_some_and(|charter| charter.authority_recorded_on_chain == Some(self.authority))
     }
 
     /// Returns whether this appointment of an authority has lapsed, because the owners who made it
@@ -35,12 +35,12 @@ impl UnanchoredAppointment {
         let Some(charter) = validators.charter() else {
             return false;
         };
-        let have_owners_changed = charter.owner_set_epoch > self.owner_set_epoch;
+        let have_owners_changed = charter.last_share_change_epoch > self.appointing_owners_epoch;
 
         // A record that names new owners is not enough, because the appointed registry may still be
         // running a recovery that makes the record's block final. The appointment lapses only once
         // a block has been decided in an epoch of the new owners.
-        let has_block_of_new_owners = certified_epoch >= Some(charter.owner_set_epoch);
+        let has_block_of_new_owners = certified_epoch >= Some(charter.last_share_change_epoch);
 
         have_owners_changed
             && has_block_of_new_owners
@@ -51,15 +51,15 @@ impl UnanchoredAppointment {
 
 /// The authority under which a node last accepted a registry's directive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct AuthorityMandate {
+pub struct LastObeyedAuthority {
     /// Generation of the registry's authority.
     pub authority_generation: u64,
     /// The authority's appointment, if it may still lapse.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
-    pub unanchored: Option<UnanchoredAppointment>,
+    pub appointment_not_yet_on_chain: Option<AppointmentNotYetOnChain>,
 }
 
-impl AuthorityMandate {
+impl LastObeyedAuthority {
     /// Returns the mandate, a node's note of which authority it obeys, for an authority that is
     /// appointed while these validators are in force.
     pub fn of(authority: Authority, validators: &ValidatorSet) -> Self {
@@ -68,25 +68,25 @@ impl AuthorityMandate {
         let unanchored = validators
             .charter()
             .filter(|charter| charter.generation() < authority.generation)
-            .map(|charter| UnanchoredAppointment {
+            .map(|charter| AppointmentNotYetOnChain {
                 authority,
-                owner_set_epoch: charter.owner_set_epoch,
+                appointing_owners_epoch: charter.last_share_change_epoch,
             });
 
         Self {
             authority_generation: authority.generation,
-            unanchored,
+            appointment_not_yet_on_chain: unanchored,
         }
     }
 
     /// Returns the lowest generation that the node may obey: that of this mandate, or 0 once its
-    /// appointment [has lapsed](UnanchoredAppointment::has_lapsed).
+    /// appointment [has lapsed](AppointmentNotYetOnChain::has_lapsed).
     pub fn lowest_obeyed_generation(
         &self,
         validators: &ValidatorSet,
         certified_epoch: Option<Epoch>,
     ) -> u64 {
-        match self.unanchored {
+        match self.appointment_not_yet_on_chain {
             Some(appointment) if appointment.has_lapsed(validators, certified_epoch) => 0,
             _ => self.authority_generation,
         }

@@ -19,7 +19,7 @@ pub use self::{
         check_pending_record, check_planned, leaves_room_for_recovery,
     },
     lineage::{BrokenRecordChain, changes_owners, follow_owners, follow_records},
-    moved_seats::MovedSeats,
+    moved_seats::SeatChangeCounts,
 };
 use crate::{
     authority::{Appointment, Approval, MAX_OFFLINE_KEYS},
@@ -231,7 +231,7 @@ impl EpochRecord {
     pub fn signable(&self, chain: &ChainRef) -> SignableMessage {
         SignableMessage {
             subject: SignedMessageSubject::Record(*chain),
-            message_number: self.number.0,
+            epoch_or_directive_number: self.number.0,
             full_signing_payload: self.sign_bytes(chain),
         }
     }
@@ -240,7 +240,7 @@ impl EpochRecord {
     /// may already be signed in that form.
     pub fn enables_short_form(&self) -> bool {
         let request = self.kind.params().and_then(ParamsChange::request);
-        request.is_some_and(|request| request.values.short_signatures)
+        request.is_some_and(|request| request.new_values.enables_short_form_signing)
     }
 
     /// Returns the long form of what the authority signs.
@@ -265,7 +265,7 @@ impl EpochRecord {
         SignedRecord {
             record: self,
             signature,
-            acknowledgements: Vec::new(),
+            draft_acknowledgements: Vec::new(),
             appointment: None,
             approvals: Vec::new(),
         }
@@ -292,8 +292,12 @@ pub struct SignedRecord {
     /// Acknowledgements of the nodes that staged the draft of a recovery or forced record. The
     /// record's hash does not cover them, so a registry that takes over can sign the same draft
     /// with other acknowledgements.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub acknowledgements: Vec<DraftAcknowledgement>,
+    #[serde(
+        rename = "acknowledgements",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub draft_acknowledgements: Vec<DraftAcknowledgement>,
     /// The appointment of the authority that signed, unless that is the one in the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointment: Option<Box<Appointment>>,
@@ -357,7 +361,7 @@ impl SignedRecord {
         };
 
         self.approvals.len() > max_approvals
-            || self.acknowledgements.len() > max_acknowledgements
+            || self.draft_acknowledgements.len() > max_acknowledgements
             || self
                 .appointment
                 .as_deref()
@@ -375,7 +379,7 @@ impl SignedRecord {
 pub struct ValidatorSet {
     epoch: Epoch,
     record_hash: Hash,
-    rule: QuorumRule,
+    quorum_rule: QuorumRule,
     members: Vec<Member>,
     ownership: Option<Box<Ownership>>,
 }
@@ -383,7 +387,7 @@ pub struct ValidatorSet {
 impl BorshSerialize for ValidatorSet {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         BorshSerialize::serialize(&(self.epoch, self.record_hash), writer)?;
-        write_with_ownership(self.ownership(), &self.rule, writer)?;
+        write_with_ownership(self.ownership(), &self.quorum_rule, writer)?;
         BorshSerialize::serialize(&self.members, writer)
     }
 }
@@ -395,7 +399,7 @@ impl BorshDeserialize for ValidatorSet {
         Ok(Self {
             epoch,
             record_hash,
-            rule,
+            quorum_rule: rule,
             members: Vec::deserialize_reader(reader)?,
             ownership: ownership.map(Box::new),
         })
@@ -409,7 +413,7 @@ impl ValidatorSet {
         Self {
             epoch: record.number,
             record_hash: record.hash(chain),
-            rule,
+            quorum_rule: rule,
             members: record.members.clone(),
             ownership: record.ownership.clone(),
         }
@@ -427,7 +431,7 @@ impl ValidatorSet {
 
     /// Returns the quorum rule of the chain.
     pub fn rule(&self) -> QuorumRule {
-        self.rule
+        self.quorum_rule
     }
 
     /// Returns the validators in list order.
@@ -446,7 +450,7 @@ impl ValidatorSet {
 
     /// Returns the number of votes that finalise a block.
     pub fn quorum(&self) -> usize {
-        self.rule.quorum(self.members.len())
+        self.quorum_rule.quorum(self.members.len())
     }
 
     /// Returns the smallest number of validators whose absence prevents a quorum: `n - q + 1`.
@@ -497,7 +501,7 @@ impl ValidatorSet {
     /// Returns whether the key is the placeholder of a vacant seat.
     pub fn is_vacant(&self, key: &PublicKey) -> bool {
         self.seat(key)
-            .is_some_and(|seat| seat.tenure == SeatEntitlement::Vacant)
+            .is_some_and(|seat| seat.entitlement == SeatEntitlement::Vacant)
     }
 
     /// Returns the validators without the placeholders of vacant seats.

@@ -120,7 +120,7 @@ impl Owner {
     pub fn has_revoked(&self, node: &PublicKey) -> bool {
         self.node_revocations
             .iter()
-            .any(|revoked| revoked.node == *node)
+            .any(|revoked| revoked.node_key == *node)
     }
 }
 
@@ -157,7 +157,8 @@ pub struct OwnedSeat {
     /// The owner of the seat.
     pub owner: OwnerName,
     /// The member's right to the seat.
-    pub tenure: SeatEntitlement,
+    #[serde(rename = "tenure")]
+    pub entitlement: SeatEntitlement,
 }
 
 /// An owner and the number of its seats.
@@ -269,8 +270,8 @@ impl Ownership {
     pub fn for_next_epoch(&self) -> Self {
         let mut next = self.clone();
         for seat in &mut next.seats {
-            if seat.tenure != SeatEntitlement::Vacant {
-                seat.tenure = SeatEntitlement::Held;
+            if seat.entitlement != SeatEntitlement::Vacant {
+                seat.entitlement = SeatEntitlement::Held;
             }
         }
         next

@@ -66,8 +66,12 @@ pub struct ChainParams {
     #[serde(rename = "permissions")]
     pub requires_account_roles: bool,
     /// Whether the authority signs the short form of records and directives.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub short_signatures: bool,
+    #[serde(
+        rename = "short_signatures",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub authority_signs_short_form: bool,
 }
 
 impl Default for ChainParams {
@@ -85,7 +89,7 @@ impl Default for ChainParams {
             fee_recipient: None,
             block_reward: Wei(0),
             requires_account_roles: false,
-            short_signatures: false,
+            authority_signs_short_form: false,
         }
     }
 }
@@ -117,7 +121,7 @@ impl ChainParams {
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
             block_reward: axolotl.block_reward.unwrap_or_default(),
             requires_account_roles: axolotl.requires_account_roles,
-            short_signatures: axolotl.short_signatures,
+            authority_signs_short_form: axolotl.authority_signs_short_form,
         }
     }
 
@@ -148,7 +152,8 @@ impl ChainParams {
             block_reward: new.block_reward.unwrap_or(self.block_reward),
             requires_account_roles: self.requires_account_roles
                 || new.administrator_changes().is_some(),
-            short_signatures: self.short_signatures || new.short_signatures,
+            authority_signs_short_form: self.authority_signs_short_form
+                || new.enables_short_form_signing,
         }
     }
 
@@ -163,7 +168,7 @@ impl ChainParams {
 
     /// Returns the lowest [`PARAMS_VERSION`] whose records can set these values.
     pub fn version(&self) -> u32 {
-        if self.short_signatures {
+        if self.authority_signs_short_form {
             SHORT_FORM_VERSION
         } else if self.max_base_fee_multiple.is_some() {
             2
@@ -203,7 +208,10 @@ impl ChainParams {
         // they are formatted here.
         let on_or_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
         entries.push((Param::Permissions, on_or_off(self.requires_account_roles)));
-        entries.push((Param::ShortSignatures, on_or_off(self.short_signatures)));
+        entries.push((
+            Param::ShortSignatures,
+            on_or_off(self.authority_signs_short_form),
+        ));
         entries
     }
 
@@ -253,7 +261,7 @@ pub enum Param {
     BlockReward,
     /// See [`ChainParams::requires_account_roles`].
     Permissions,
-    /// See [`ChainParams::short_signatures`].
+    /// See [`ChainParams::authority_signs_short_form`].
     ShortSignatures,
 }
 
@@ -311,13 +319,16 @@ pub struct ParamsUpdate {
     /// Switches permissions on with these administrators. If permissions are already on, it
     /// replaces administrators, which needs the approval of owners or offline keys. It takes
     /// precedence over `permissions_administrator`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "administrators", skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
-    pub administrators: Option<AdministratorChanges>,
+    pub administrator_changes: Option<AdministratorChanges>,
     /// Switches short signatures on, permanently.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(
+        rename = "short_signatures",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
     #[borsh(skip)]
-    pub short_signatures: bool,
+    pub enables_short_form_signing: bool,
 }
 
 impl ParamsUpdate {
@@ -335,7 +346,7 @@ impl ParamsUpdate {
             grant: vec![account],
             revoke: Vec::new(),
         };
-        self.administrators
+        self.administrator_changes
             .clone()
             .or(self.permissions_administrator.map(grant_only))
     }
@@ -379,7 +390,7 @@ impl ParamsUpdate {
             ),
             (
                 Param::ShortSignatures,
-                self.short_signatures.then(|| "on".to_owned()),
+                self.enables_short_form_signing.then(|| "on".to_owned()),
             ),
         ];
         optional_entries

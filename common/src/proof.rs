@@ -31,7 +31,7 @@ impl FinalityProof {
     /// nothing.
     pub fn block(&self) -> Option<Hash> {
         match self {
-            Self::Certificate(certificate) => Some(certificate.block),
+            Self::Certificate(certificate) => Some(certificate.block_hash),
             Self::Record(signed) => signed
                 .record
                 .handover

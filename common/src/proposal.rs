@@ -80,9 +80,10 @@ pub fn approvers(
                 .handover
                 .iter()
                 .flat_map(|handover| &handover.seal_statements)
-                .max_by_key(|survivor| survivor.statement.head);
-            let epoch =
-                highest_survivor.map_or(old.epoch(), |survivor| survivor.statement.governing_epoch);
+                .max_by_key(|survivor| survivor.statement.head_height);
+            let epoch = highest_survivor.map_or(old.epoch(), |survivor| {
+                survivor.statement.epoch_of_next_block
+            });
             ApprovableDecision::DataLoss { lost_epoch: epoch }
         }
         _ => ApprovableDecision::Record {
@@ -260,8 +261,8 @@ fn describe_charter(old: Option<&OwnersCharter>, new: &OwnersCharter) -> Vec<Str
         Some(_) => {}
     }
 
-    let old_authority = old.and_then(|old| old.anchored_authority);
-    if let Some(authority) = new.anchored_authority
+    let old_authority = old.and_then(|old| old.authority_recorded_on_chain);
+    if let Some(authority) = new.authority_recorded_on_chain
         && old_authority != Some(authority)
     {
         parts.push(format!(

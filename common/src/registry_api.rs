@@ -14,26 +14,28 @@ use utoipa::ToSchema;
 
 pub use self::{
     backups::{
-        ArchiveEnd, ArchiveProgress, ArchiveProgressResponse, ArchiveStatus, ArchivedBlock,
-        BLOCKS_PATH, BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary,
-        CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, RegistryBackupRequest,
-        SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket, VerifiedBlock,
+        ArchiveStatus, ArchivedBlock, ArchiverReport, ArchiverReportResponse, BLOCKS_PATH,
+        BackupArchiveEnd, BackupArchiveIdentity, BackupFailure, BackupSource, BackupStatus,
+        BackupSuccess, BackupSummary, CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT,
+        DisownTimelineRequest, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
+        SnapshotReadTicket, VerifiedArchiveBlock,
     },
     catch_up::CatchUpProgress,
-    changes::{PendingRecordReport, RecordReview, SeatReport},
+    changes::{OfflineRecordReviewData, PendingRecordReport, SeatReport},
     commits::CommitReport,
-    conditions::{CheckLevel, HealthCondition, Severity},
+    conditions::{HealthCondition, Severity, StatusCheckStrictness},
     data::RemovedNodeDataStatus,
     directives::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_OWNER_CHANGES_BYTES,
         MAX_PEER_ADDRESS_BYTES, MAX_PEER_ADDRESSES, MAX_PEERS_DIRECTIVE_BYTES, PeerEntry,
-        RecoveryAnswer, SealPreview, SignedDirective, StagedDraft, StopReason, control_path,
+        RecoveryAnswer, SealPreview, SignedDirective, StagedRecoveryDraft, StopReason,
+        control_path,
     },
     failure::ConsensusFailure,
     frontier::{FrontierRequest, FrontierResponse},
     history::{
-        DataBudget, HISTORY_OFFERS_PATH, HistoryFloor, HistoryLoss, HistoryOffer,
-        HistoryOfferResponse, HistoryReport, MAX_HISTORY_ANSWER_BYTES, RelayedBlockRequest,
+        BlockRetentionReport, DataBudget, HISTORY_OFFERS_PATH, HistoryFloor, HistoryLoss,
+        MAX_HISTORY_ANSWER_BYTES, OldBlocksOffer, OldBlocksOfferResponse, RelayedBlockRequest,
         StateHistoryReport,
     },
     incidents::{
@@ -46,10 +48,10 @@ pub use self::{
     node_list::{NodeList, NodeRoute},
     notice::{CodedNotice, Notice},
     observers::ObserverStatus,
-    operator::{PlanResponse, ScaleRequest},
+    operator::{AcceptedChangeResponse, ScaleRequest},
     owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
-    problem::{Problem, SignedStopOrHoldOrder, hold_sign_bytes, refusal_sign_bytes},
+    problem::{Problem, SignedStopOrNoVoteOrder, hold_sign_bytes, refusal_sign_bytes},
     proposals::{
         GovernanceProposalReport, GovernanceProposalState, GovernanceProposalStatus,
         NO_LIVE_QUORUM, PastEpochChange,
@@ -67,8 +69,8 @@ pub use self::{
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
     upgrades::{DEFAULT_NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
-        BlockProposalFaultReport, LatencyReport, NodeSymptom, ReportedBlockProposalFaults,
-        SILENT_AFTER, SILENT_HEIGHTS, SymptomCode, VoteReport,
+        BlockProposalFaultReport, LatencyReport, NodeVotingFault, ReportedBlockProposalFaults,
+        SILENT_AFTER, SILENT_HEIGHTS, VoteReport, VotingFaultCode,
     },
     zones::{ZoneLossEffect, ZoneStatus, ZonesStatus},
 };
@@ -177,7 +179,7 @@ pub struct RegisterRequest {
     pub node_id: Option<NodeId>,
     /// Whether the node asks to be the first validator in the genesis.
     #[serde(rename = "is_leader", default)]
-    pub wants_first_seat: bool,
+    pub wants_first_genesis_seat: bool,
     /// `validator` if the node may become a validator, otherwise `observer`.
     #[serde(default)]
     pub role: Role,
@@ -186,25 +188,27 @@ pub struct RegisterRequest {
     /// How often a node has been started on this data directory.
     pub incarnation: u64,
     /// Random ID of this run of the node.
-    pub process: ProcessId,
+    #[serde(rename = "process")]
+    pub process_id: ProcessId,
     /// Hash of the genesis document, if the node already has a chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis_hash: Option<Hash>,
     /// One to eight libp2p addresses at which the node can be dialled, without `/p2p/…`.
-    pub addresses: Vec<String>,
+    #[serde(rename = "addresses")]
+    pub p2p_addresses: Vec<String>,
     /// URL of the node's read-only HTTP API, as other nodes reach it.
     pub http_url: String,
     /// URL of the node's JSON-RPC API, as other nodes reach it.
     pub rpc_url: String,
     /// Version of the node's software.
-    #[serde(default)]
-    pub version: String,
+    #[serde(rename = "version", default)]
+    pub software_version: String,
     /// Zone of the node's machine, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(default)]
-    pub versions: SupportedVersions,
+    #[serde(rename = "versions", default)]
+    pub supported_versions: SupportedVersions,
     /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
     /// release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -228,7 +232,7 @@ pub struct RegisterResponse {
     pub genesis_hash: Option<Hash>,
     /// How many more nodes must register before the genesis can be formed.
     #[serde(rename = "waiting_for", default)]
-    pub registrations_missing: usize,
+    pub nodes_missing_for_genesis: usize,
     /// The outcome as text for people, such as "welcome back; waiting for 2 more nodes".
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
@@ -242,20 +246,28 @@ pub struct RegisterResponse {
     pub epoch: Epoch,
     /// The highest commit certificate that the registry knows. If the node signed it, but the
     /// node's consensus log lacks that precommit, then the node's disk was rolled back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<Box<CommitCertificate>>,
+    #[serde(
+        rename = "certificate",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub highest_certificate: Option<Box<CommitCertificate>>,
     /// Whether the registry has just started, and may still find a higher certificate in its backup
     /// archive.
     #[serde(rename = "reads_archive", default)]
-    pub is_registry_reading_archive: bool,
+    pub is_registry_reading_backup: bool,
     /// Proofs of how far the chain came in the epochs in which the node has or had a seat, starting
     /// with the node's current epoch.
-    #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
-    pub proofs: FrontierProofs,
+    #[serde(
+        rename = "proofs",
+        default,
+        skip_serializing_if = "FrontierProofs::is_empty"
+    )]
+    pub frontier_proofs: FrontierProofs,
     /// A signed order not to vote, for a validator that is starting. Present if a restart of the
     /// chain, or the backup archive, shows that the node's epoch has ended.
     #[serde(rename = "hold", default, skip_serializing_if = "Option::is_none")]
-    pub order_not_to_vote: Option<Box<SignedStopOrHoldOrder>>,
+    pub order_not_to_vote: Option<Box<SignedStopOrNoVoteOrder>>,
 }
 
 /// One node in `GET /discover`.
@@ -325,8 +337,12 @@ pub struct Heartbeat {
     #[serde(default)]
     pub syncing: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catching_up: Option<CatchUpProgress>,
+    #[serde(
+        rename = "catching_up",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub catch_up_progress: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk. Absent if the node cannot measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<NodeResourceUsage>,
@@ -336,8 +352,8 @@ pub struct Heartbeat {
     pub last_commit_age_ms: Option<u64>,
     /// How many transactions the node has committed, and how long pending ones waited. Absent if
     /// the node runs an earlier release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub commits: Option<CommitReport>,
+    #[serde(rename = "commits", default, skip_serializing_if = "Option::is_none")]
+    pub commit_stats: Option<CommitReport>,
     /// Whether the node votes in `epoch`: it has a seat, and has checked with its peers that its
     /// consensus log lacks none of its own votes.
     #[serde(default)]
@@ -350,35 +366,39 @@ pub struct Heartbeat {
     pub sealed_epoch: Option<Epoch>,
     /// The votes that the node has received from each validator of `epoch`. Limited to the largest
     /// size of a validator set.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub votes: Vec<VoteReport>,
+    #[serde(rename = "votes", default, skip_serializing_if = "Vec::is_empty")]
+    pub received_votes: Vec<VoteReport>,
     /// Block proposals that the node could not vote for, by proposer. Limited to the largest size
     /// of a validator set.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposal_faults: Vec<BlockProposalFaultReport>,
+    #[serde(
+        rename = "proposal_faults",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub block_proposal_faults: Vec<BlockProposalFaultReport>,
     /// Proofs that validators signed conflicting messages, one per validator. Limited to the
     /// largest size of a validator set.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub evidence: Vec<EquivocationEvidence>,
+    #[serde(rename = "evidence", default, skip_serializing_if = "Vec::is_empty")]
+    pub equivocation_evidence: Vec<EquivocationEvidence>,
     /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
     #[serde(default)]
     pub tx_pool_queued: usize,
     /// Whether the data directory was deleted or replaced while the node was running.
-    #[serde(default)]
-    pub data_lost: bool,
+    #[serde(rename = "data_lost", default)]
+    pub is_data_directory_lost: bool,
     /// Whether the node is an archive node: it keeps the state of every block since the genesis.
     #[serde(rename = "archive", default)]
     pub is_archive_node: bool,
     /// How the node retains blocks. Absent if the node cannot promise to keep every block, because
     /// it has `HISTORY_BLOCKS` set or runs an earlier release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history: Option<HistoryReport>,
+    #[serde(rename = "history", default, skip_serializing_if = "Option::is_none")]
+    pub block_retention: Option<BlockRetentionReport>,
     /// The chain parameters at the node's head. Absent if they are those of the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsSchedule>>,
     /// The governance proposal that the node holds and that no block carries yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal: Option<Box<GovernanceProposalReport>>,
+    #[serde(rename = "proposal", default, skip_serializing_if = "Option::is_none")]
+    pub pending_governance_proposal: Option<Box<GovernanceProposalReport>>,
     /// Base fee of the head block, in wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
@@ -389,26 +409,34 @@ pub struct Heartbeat {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub txpool_synced_epoch: Option<Epoch>,
+    pub txpools_copied_up_to_epoch: Option<Epoch>,
     /// The range of historical state that the node has. Absent if the node runs an earlier release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<StateHistoryReport>,
+    #[serde(rename = "state", default, skip_serializing_if = "Option::is_none")]
+    pub state_history: Option<StateHistoryReport>,
     /// Commit certificate of the head block, if votes decided that block.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<Box<CommitCertificate>>,
+    #[serde(
+        rename = "certificate",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub head_certificate: Option<Box<CommitCertificate>>,
     /// Timestamp of the head block, in seconds since 1970.
     #[serde(rename = "timestamp", default, skip_serializing_if = "Option::is_none")]
     pub head_timestamp: Option<u64>,
     /// Present while a stored block is damaged or lost, and for an hour after damage was found.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub damage: Option<DamageReport>,
+    #[serde(rename = "damage", default, skip_serializing_if = "Option::is_none")]
+    pub block_damage: Option<BlockDamageReport>,
     /// A halt of the chain that has just ended, reported in case the registry was down during it.
     #[serde(rename = "past_halt", default, skip_serializing_if = "Option::is_none")]
     pub recently_ended_halt: Option<Box<ChainHalt>>,
     /// When the node's TLS certificate expires, in seconds since 1970. Present once the certificate
     /// is due for renewal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tls_expiry: Option<u64>,
+    #[serde(
+        rename = "tls_expiry",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub tls_expires_unix_s: Option<u64>,
     /// The last commit certificate of each epoch that the registry asked for in `wanted_ends`.
     #[serde(rename = "epoch_ends", default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_end_certificates: Vec<CommitCertificate>,
@@ -428,7 +456,8 @@ pub struct Heartbeat {
 
 /// Damage to the blocks that a node stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DamageReport {
+#[schema(as = DamageReport)]
+pub struct BlockDamageReport {
     /// The lowest block that is not repaired yet; `null` if all are repaired.
     #[serde(rename = "block")]
     pub lowest_unrepaired_block: Option<Height>,
@@ -457,15 +486,23 @@ pub struct HealthResponse {
     pub heartbeat_interval_ms: u64,
     /// The highest commit certificate that the registry knows, if the node is a validator that
     /// lacks the certified block.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<Box<CommitCertificate>>,
+    #[serde(
+        rename = "certificate",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub highest_certificate: Option<Box<CommitCertificate>>,
     /// Proofs of how far the chain came in the epochs in which the node has or had a seat, starting
     /// with the node's current epoch.
-    #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
-    pub proofs: FrontierProofs,
+    #[serde(
+        rename = "proofs",
+        default,
+        skip_serializing_if = "FrontierProofs::is_empty"
+    )]
+    pub frontier_proofs: FrontierProofs,
     /// Whether a validator that received a `hold` at its start must still not vote.
     #[serde(rename = "held", default, skip_serializing_if = "std::ops::Not::not")]
-    pub must_keep_holding_votes: bool,
+    pub is_still_ordered_not_to_vote: bool,
     /// Ended epochs whose last commit certificate the registry lacks. The node sends those that it
     /// has in the `epoch_ends` of its heartbeats.
     #[serde(rename = "wanted_ends", default, skip_serializing_if = "Vec::is_empty")]
@@ -473,10 +510,10 @@ pub struct HealthResponse {
     /// Processes that serve old blocks from a backup or from a stopped node's data. The node may
     /// fetch blocks from them.
     #[serde(rename = "readers", default, skip_serializing_if = "Vec::is_empty")]
-    pub history_offers: Vec<HistoryOffer>,
+    pub old_block_offers: Vec<OldBlocksOffer>,
     /// Nodes that may get a seat and have not caught up. Their state sync is served first.
     #[serde(rename = "joining", default, skip_serializing_if = "Vec::is_empty")]
-    pub joining_nodes: Vec<PublicKey>,
+    pub state_sync_priority_nodes: Vec<PublicKey>,
 }
 
 /// One node in `GET /status`. The first eight fields are named as in the original system, whose
@@ -502,7 +539,8 @@ pub struct NodeStatus {
     /// libp2p peer id.
     pub peer_id: String,
     /// libp2p addresses.
-    pub addresses: Vec<String>,
+    #[serde(rename = "addresses")]
+    pub p2p_addresses: Vec<String>,
     /// URL of the node's read-only HTTP API, as other nodes reach it.
     pub http_url: String,
     /// URL of the node's JSON-RPC API, as other nodes reach it.
@@ -514,7 +552,8 @@ pub struct NodeStatus {
     /// Whether the node was admitted by more than the join token. An approved node may become a
     /// validator, unless it is an observer. Send neither calls nor tokens to a node that is not
     /// approved: its addresses may lead anywhere.
-    pub approved: bool,
+    #[serde(rename = "approved")]
+    pub is_approved_for_seat: bool,
     /// State of the node, as the registry sees it.
     pub state: NodeState,
     /// Why the node is in this state, as text for people. Absent if there is nothing to explain.
@@ -540,8 +579,12 @@ pub struct NodeStatus {
     /// validators receive its votes.
     pub voting: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catching_up: Option<CatchUpProgress>,
+    #[serde(
+        rename = "catching_up",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub catch_up_progress: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk, as of its last heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<NodeResourceUsage>,
@@ -560,11 +603,15 @@ pub struct NodeStatus {
     #[serde(rename = "full_copy", default)]
     pub keeps_every_block: bool,
     /// A fault that the node has although its heartbeats arrive on time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub symptom: Option<NodeSymptom>,
+    #[serde(rename = "symptom", default, skip_serializing_if = "Option::is_none")]
+    pub voting_fault: Option<NodeVotingFault>,
     /// The node's block proposals that other validators could not vote for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal_faults: Option<ReportedBlockProposalFaults>,
+    #[serde(
+        rename = "proposal_faults",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub block_proposal_faults: Option<ReportedBlockProposalFaults>,
     /// Number of connected peers.
     #[serde(rename = "peers")]
     pub peer_count: usize,
@@ -574,19 +621,20 @@ pub struct NodeStatus {
     /// How often a node has been started on this data directory.
     pub incarnation: u64,
     /// Version of the node's software.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub version: String,
+    #[serde(rename = "version", deserialize_with = "crate::text::read")]
+    pub software_version: String,
     /// Zone of the node's machine, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(default)]
-    pub versions: SupportedVersions,
+    #[serde(rename = "versions", default)]
+    pub supported_versions: SupportedVersions,
     /// The owner whose seat the node holds, or who has endorsed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<OwnerName>,
     /// Whether the registry starts and stops the node.
-    pub managed: bool,
+    #[serde(rename = "managed")]
+    pub is_managed_by_registry: bool,
     /// The node's process, container or pod; `null` if the registry did not start the node.
     pub runtime: Option<RuntimeInfo>,
     /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
@@ -594,8 +642,12 @@ pub struct NodeStatus {
     pub tx_pool_queued: usize,
     /// Whether gateways leave the node out, because its disk was rolled back or it has blocks that
     /// are not on the chain.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub quarantined: bool,
+    #[serde(
+        rename = "quarantined",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_excluded_from_gateways: bool,
 }
 
 /// Answer to `GET /status`: the state of the whole network.
@@ -614,7 +666,8 @@ pub struct StatusResponse {
     /// Whether the healthy validators that vote form a quorum, and the chain is not halted.
     pub consensus_possible: bool,
     /// `min_nodes / 2 + 1`, as the original system computed it.
-    pub scale_threshold: usize,
+    #[serde(rename = "scale_threshold")]
+    pub majority_of_min_nodes: usize,
     /// Number of votes that finalise a block in the current epoch.
     pub quorum: usize,
     /// The newest epoch.
@@ -627,18 +680,22 @@ pub struct StatusResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsStatus>>,
     /// The latest proposals to change owners, parameters or forks, newest first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposals: Vec<GovernanceProposalStatus>,
+    #[serde(rename = "proposals", default, skip_serializing_if = "Vec::is_empty")]
+    pub governance_proposals: Vec<GovernanceProposalStatus>,
     /// The fault model that validators enforce. Absent unless the owners have a charter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
     /// Height of the genesis block; absent if 0.
-    #[serde(default, skip_serializing_if = "Origin::is_zero")]
-    pub origin: Origin,
+    #[serde(rename = "origin", default, skip_serializing_if = "Origin::is_zero")]
+    pub genesis_height: Origin,
     /// The lowest block that the chain is meant to keep. Absent until a node has sent a heartbeat,
     /// and in releases up to 0.6.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history_floor: Option<HistoryFloor>,
+    #[serde(
+        rename = "history_floor",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub block_retention_floor: Option<HistoryFloor>,
     /// The highest block height that a node has reported.
     pub height: Height,
     /// Label of the current leader.
@@ -662,8 +719,12 @@ pub struct StatusResponse {
     pub warnings: Vec<Notice>,
     /// Everything that is wrong, including the warnings, with its severity for alerts and checks.
     /// Absent in releases up to 0.5.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub conditions: Option<Vec<HealthCondition>>,
+    #[serde(
+        rename = "conditions",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub health_conditions: Option<Vec<HealthCondition>>,
     /// What the registry is doing or waiting for, each with its reason. Empty while it is idle.
     #[serde(rename = "plan")]
     pub planned_work: Vec<Notice>,
@@ -671,8 +732,8 @@ pub struct StatusResponse {
     #[serde(rename = "decisions")]
     pub recent_decisions: Vec<Event>,
     /// The removed nodes whose data is still kept, ordered by label.
-    #[serde(default)]
-    pub kept_data: Vec<RemovedNodeDataStatus>,
+    #[serde(rename = "kept_data", default)]
+    pub removed_nodes_kept_data: Vec<RemovedNodeDataStatus>,
     /// Observers that the registry starts and stops.
     #[serde(default)]
     pub observers: ObserverStatus,
@@ -680,8 +741,8 @@ pub struct StatusResponse {
     #[serde(default)]
     pub spares: SpareStatus,
     /// Whether the registry can heal the chain, now and after the next failure.
-    #[serde(default)]
-    pub readiness: HealingReadiness,
+    #[serde(rename = "readiness", default)]
+    pub healing_readiness: HealingReadiness,
     /// How the validators are spread over zones. Absent if no validator has a zone. With
     /// `RUNTIME=none`, the zone of a node without `ZONE` is its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -696,14 +757,14 @@ pub struct StatusResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<MaintenanceStatus>,
     /// The registry's live replicas. Absent unless its store is in etcd.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replicas: Vec<ReplicaStatus>,
+    #[serde(rename = "replicas", default, skip_serializing_if = "Vec::is_empty")]
+    pub registry_replicas: Vec<ReplicaStatus>,
     /// The newest verified backup that `axolotl backup` reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
     /// State of the continuous backup. Absent if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<ArchiveStatus>,
+    #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
+    pub backup_archive: Option<ArchiveStatus>,
     /// The nodes, keyed by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,

@@ -51,7 +51,7 @@ pub struct ShortSigningPayload {
     /// Kind and chain of the message.
     pub subject: SignedMessageSubject,
     /// Number of the record or directive.
-    pub message_number: u64,
+    pub epoch_or_directive_number: u64,
     /// SHA-256 of the long form. For a record, this is [its hash](crate::EpochRecord::hash).
     pub full_payload_digest: Hash,
 }
@@ -67,7 +67,7 @@ impl ShortSigningPayload {
 #[derive(Clone, Debug)]
 pub struct SignableMessage {
     pub(crate) subject: SignedMessageSubject,
-    pub(crate) message_number: u64,
+    pub(crate) epoch_or_directive_number: u64,
     pub(crate) full_signing_payload: Vec<u8>,
 }
 
@@ -98,7 +98,7 @@ impl SignableMessage {
         };
         let short = ShortSigningPayload {
             subject: self.subject,
-            message_number: self.message_number,
+            epoch_or_directive_number: self.epoch_or_directive_number,
             full_payload_digest: Hash::sha256(long),
         };
         sign_bytes(domain::SHORT, &short)

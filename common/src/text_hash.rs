@@ -36,14 +36,14 @@ pub struct HashedPrefix {
     hashed_bytes: u64,
     /// The bytes after the complete blocks, which are not hashed yet.
     #[serde(rename = "rest")]
-    partial_block: Vec<u8>,
+    unhashed_tail: Vec<u8>,
 }
 
 impl HashedPrefix {
     /// Returns the length of the beginning, in bytes.
     pub fn length(&self) -> u64 {
         self.hashed_bytes
-            .saturating_add(self.partial_block.len() as u64)
+            .saturating_add(self.unhashed_tail.len() as u64)
     }
 
     /// Returns the hash of the text that consists of this prefix and `end`. Returns `None` if the
@@ -53,7 +53,7 @@ impl HashedPrefix {
         let has_complete_blocks = self.hashed_bytes.is_multiple_of(BLOCK_BYTES as u64);
         // `finish` computes the length in bits, which must not overflow.
         let has_valid_length = self.hashed_bytes < u64::MAX >> 4;
-        let is_rest_partial_block = self.partial_block.len() < BLOCK_BYTES;
+        let is_rest_partial_block = self.unhashed_tail.len() < BLOCK_BYTES;
         if !(has_complete_blocks && has_valid_length && is_rest_partial_block) {
             return None;
         }
@@ -73,7 +73,7 @@ impl Default for TextHasher {
         Self(HashedPrefix {
             sha256_state: INITIAL_STATE,
             hashed_bytes: 0,
-            partial_block: Vec::with_capacity(BLOCK_BYTES),
+            unhashed_tail: Vec::with_capacity(BLOCK_BYTES),
         })
     }
 }
@@ -82,7 +82,7 @@ impl TextHasher {
     /// Appends bytes to the text.
     pub fn update(&mut self, mut bytes: &[u8]) {
         // First complete the partial block that the previous call left.
-        let partial_block = &mut self.0.partial_block;
+        let partial_block = &mut self.0.unhashed_tail;
         if !partial_block.is_empty() {
             let missing_bytes = BLOCK_BYTES - partial_block.len();
             let (filling, remainder) = bytes.split_at(bytes.len().min(missing_bytes));
@@ -100,7 +100,7 @@ impl TextHasher {
 
         let (complete_blocks, remainder) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
         self.compress(complete_blocks);
-        self.0.partial_block.extend_from_slice(remainder);
+        self.0.unhashed_tail.extend_from_slice(remainder);
     }
 
     /// Hashes complete blocks into the state.
@@ -121,8 +121,8 @@ impl TextHasher {
     pub fn finish(mut self) -> Hash {
         // The padding is the byte 0x80, zeros, and the length in 8 bytes (FIPS 180-4, 5.1.1). The
         // zeros make the padded text end on a block boundary.
-        let length_bits = 8 * (self.0.hashed_bytes + self.0.partial_block.len() as u64);
-        let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.partial_block.len()) % BLOCK_BYTES;
+        let length_bits = 8 * (self.0.hashed_bytes + self.0.unhashed_tail.len() as u64);
+        let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.unhashed_tail.len()) % BLOCK_BYTES;
         let mut padding = vec![0; 1 + zero_bytes];
         padding[0] = 0x80;
         padding.extend_from_slice(&length_bits.to_be_bytes());

@@ -11,7 +11,8 @@ use crate::{ChainRef, Epoch, EpochRecord, Hash, Height, membership::RecordKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
     /// The epoch with which the timeline begins, which is also its number.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub first_epoch: Epoch,
     /// Hash of that epoch's record.
     #[serde(rename = "record")]
     pub first_record_hash: Hash,
@@ -27,7 +28,7 @@ pub struct Timeline {
 impl Timeline {
     /// The timeline of the genesis.
     pub const ORIGINAL: Self = Self {
-        epoch: Epoch(0),
+        first_epoch: Epoch(0),
         first_record_hash: Hash([0; 32]),
         first_height: Height(0),
         adopted_block_hash: None,
@@ -48,7 +49,7 @@ impl TimelineAncestry {
         let adopted_block = record
             .handover
             .as_ref()
-            .filter(|handover| handover.is_base_adopted)
+            .filter(|handover| handover.finalizes_locked_base_block)
             .map(|handover| handover.base_block_hash);
         let first_height = if adopted_block.is_some() {
             record.base_height
@@ -57,7 +58,7 @@ impl TimelineAncestry {
         };
 
         self.0.push(Timeline {
-            epoch: record.number,
+            first_epoch: record.number,
             first_record_hash: record.hash(chain),
             first_height,
             adopted_block_hash: adopted_block,

@@ -127,7 +127,7 @@ fn parse_32_hex_bytes(text: &str) -> Result<[u8; 32], ParseTokenError> {
 
 /// Returns the hash of the CA that the token in `text` names, if there is one.
 pub fn ca_hash_in(text: &str) -> Option<CaHash> {
-    text.trim().parse::<Token>().ok()?.ca
+    text.trim().parse::<Token>().ok()?.ca_certificate_hash
 }
 
 /// Parses `<id>.<64 hexadecimal digits>`, the form of both a token and a proof.
@@ -148,7 +148,7 @@ fn hmac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
 pub struct Token {
     id: TokenId,
     secret: Zeroizing<[u8; 32]>,
-    ca: Option<CaHash>,
+    ca_certificate_hash: Option<CaHash>,
 }
 
 impl Token {
@@ -172,7 +172,7 @@ impl Token {
         Some(Self {
             id: TokenId::Issued(*derive(b"id").first_chunk()?),
             secret: Zeroizing::new(derive(b"secret")),
-            ca: None,
+            ca_certificate_hash: None,
         })
     }
 
@@ -195,13 +195,15 @@ impl Token {
 
     /// Returns the hash of the registry's CA, if the token names it.
     pub fn ca(&self) -> Option<CaHash> {
-        self.ca
+        self.ca_certificate_hash
     }
 
     /// Returns the line that the token's file holds, including the secret.
     pub fn reveal(&self) -> Zeroizing<String> {
         let secret = Zeroizing::new(hex::encode(self.secret.as_slice()));
-        let ca = self.ca.map(|ca| format!(".{}", hex::encode(ca)));
+        let ca = self
+            .ca_certificate_hash
+            .map(|ca| format!(".{}", hex::encode(ca)));
         Zeroizing::new(format!("{}.{}{}", self.id, *secret, ca.unwrap_or_default()))
     }
 
@@ -237,7 +239,11 @@ impl FromStr for Token {
 
         let (id, secret) = parse_id_and_bytes(id_and_secret)?;
         let secret = Zeroizing::new(secret);
-        Ok(Self { id, secret, ca })
+        Ok(Self {
+            id,
+            secret,
+            ca_certificate_hash: ca,
+        })
     }
 }
 
@@ -269,7 +275,7 @@ impl FromStr for TokenPossessionProof {
 pub struct TokenDerivationKey {
     key: Zeroizing<[u8; 32]>,
     /// Hash of the registry's CA, which is included in every token.
-    ca: Option<CaHash>,
+    ca_certificate_hash: Option<CaHash>,
     /// The token made from a shared secret, if any. It is the only one whose secret is not derived.
     imported_token: Option<Token>,
 }
@@ -289,7 +295,7 @@ impl TokenDerivationKey {
     pub fn from_signature(signature: &[u8; 64]) -> Self {
         Self {
             key: Zeroizing::new(Sha256::digest(signature).into()),
-            ca: None,
+            ca_certificate_hash: None,
             imported_token: None,
         }
     }
@@ -298,7 +304,10 @@ impl TokenDerivationKey {
     #[must_use]
     pub fn with_ca(self, ca: CaHash) -> Self {
         let ca = Some(ca);
-        Self { ca, ..self }
+        Self {
+            ca_certificate_hash: ca,
+            ..self
+        }
     }
 
     /// Makes this key also accept a token that was made from a shared secret.
@@ -314,7 +323,7 @@ impl TokenDerivationKey {
     pub fn token(&self, id: TokenId) -> Token {
         if let Some(imported) = self.imported_token.as_ref().filter(|token| token.id == id) {
             return Token {
-                ca: self.ca,
+                ca_certificate_hash: self.ca_certificate_hash,
                 ..imported.clone()
             };
         }
@@ -323,7 +332,7 @@ impl TokenDerivationKey {
         Token {
             secret: Zeroizing::new(secret.finalize().into_bytes().into()),
             id,
-            ca: self.ca,
+            ca_certificate_hash: self.ca_certificate_hash,
         }
     }
 

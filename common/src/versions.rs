@@ -27,8 +27,8 @@ pub struct SupportedVersions {
     /// Format of the data directory.
     pub data_format: u32,
     /// Newest fork of Ethereum that the program can activate by a record.
-    #[serde(default)]
-    pub fork: Fork,
+    #[serde(rename = "fork", default)]
+    pub newest_fork: Fork,
     /// Whether the program can follow a chain whose seats have owners.
     #[serde(rename = "owners", default, skip_serializing_if = "std::ops::Not::not")]
     pub supports_owners: bool,
@@ -38,7 +38,7 @@ pub struct SupportedVersions {
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
-    pub supports_charter: bool,
+    pub supports_owners_charter: bool,
     /// Newest version of parameter records that the program supports; 0 if it supports none.
     #[serde(rename = "params", default)]
     pub newest_params_version: u32,
@@ -51,16 +51,16 @@ impl SupportedVersions {
             oldest_protocol: PROTOCOL.0,
             newest_protocol: PROTOCOL.1,
             data_format,
-            fork: Fork::NEWEST,
+            newest_fork: Fork::NEWEST,
             supports_owners: true,
-            supports_charter: true,
+            supports_owners_charter: true,
             newest_params_version: PARAMS_VERSION,
         }
     }
 
     /// Returns whether the program supports a chain with these owners and, if any, their charter.
     pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
-        self.supports_owners && (self.supports_charter || ownership.charter.is_none())
+        self.supports_owners && (self.supports_owners_charter || ownership.charter.is_none())
     }
 
     /// Returns whether two programs have a version of the protocol in common.
@@ -77,9 +77,9 @@ impl Default for SupportedVersions {
             oldest_protocol: 1,
             newest_protocol: 1,
             data_format: 1,
-            fork: Fork::PRAGUE,
+            newest_fork: Fork::PRAGUE,
             supports_owners: false,
-            supports_charter: false,
+            supports_owners_charter: false,
             newest_params_version: 0,
         }
     }

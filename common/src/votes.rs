@@ -34,7 +34,8 @@ pub struct Vote {
     /// Prevote or precommit.
     pub kind: VoteKind,
     /// Block voted for; `None` is a vote for nil.
-    pub block: Option<Hash>,
+    #[serde(rename = "block")]
+    pub block_hash: Option<Hash>,
     /// The voter.
     pub validator: PublicKey,
 }
@@ -48,7 +49,7 @@ impl Vote {
             self.height,
             self.round,
             self.kind,
-            self.block,
+            self.block_hash,
         )
     }
 
@@ -115,7 +116,8 @@ pub struct Proposal {
     /// Round in which the block is proposed.
     pub round: Round,
     /// Hash of the block.
-    pub block: Hash,
+    #[serde(rename = "block")]
+    pub block_hash: Hash,
     /// Earlier round in which the block got a quorum of prevotes, when it is proposed again.
     pub valid_round: Option<Round>,
     /// The proposer.
@@ -132,7 +134,7 @@ impl Proposal {
                 self.epoch,
                 self.height,
                 self.round,
-                self.block,
+                self.block_hash,
                 self.valid_round,
             ),
         )
@@ -180,7 +182,8 @@ pub struct PolkaCertificate {
     /// Round voted in.
     pub round: Round,
     /// Block voted for.
-    pub block: Hash,
+    #[serde(rename = "block")]
+    pub block_hash: Hash,
     /// Voters with their prevote signatures.
     pub signatures: Vec<(PublicKey, Signature)>,
 }
@@ -197,7 +200,7 @@ impl PolkaCertificate {
     ) -> Result<(), CertificateError> {
         verify_quorum(
             &self.signatures,
-            (self.epoch, self.height, self.round, self.block),
+            (self.epoch, self.height, self.round, self.block_hash),
             VoteKind::Prevote,
             chain,
             validators,

@@ -42,7 +42,7 @@ impl KnownFloor {
     pub(crate) fn get(&self) -> Option<HistoryFloor> {
         let lowest_seen = self.seen.values().min().map(|oldest| HistoryFloor {
             oldest_block: *oldest,
-            history_blocks: None,
+            blocks_kept_below_head: None,
         });
         self.stated.or(lowest_seen)
     }
@@ -59,7 +59,7 @@ impl KnownFloor {
         let before = std::mem::replace(&mut self.stated, stated);
         if stated.is_some() {
             self.seen.clear();
-        } else if let Some(before) = before.filter(|floor| floor.history_blocks.is_none()) {
+        } else if let Some(before) = before.filter(|floor| floor.blocks_kept_below_head.is_none()) {
             // The registry was rolled back, perhaps while the full node is down.
             self.seen
                 .insert(FORMERLY_STATED.to_owned(), before.oldest_block);

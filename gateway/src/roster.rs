@@ -55,7 +55,7 @@ fn approved(status: &NodeList) -> Vec<NodeEndpoints> {
     let callable = status
         .nodes
         .values()
-        .filter(|node| node.approved && !node.rpc_url.is_empty());
+        .filter(|node| node.is_approved_for_traffic && !node.rpc_url.is_empty());
     let places = callable.map(|node| {
         let mut urls = vec![node.rpc_url.clone()];
         // Where the gateway is outside of the nodes' own network.

@@ -173,7 +173,7 @@ impl Watch {
                 self.open_registry_feed(pinned);
                 let relay = &self.gateway.relay;
                 if pinned.is_none() || pinned == status.genesis_hash {
-                    self.floor.follow_registry(status.history_floor);
+                    self.floor.follow_registry(status.block_retention_floor);
                     relay.nodes.set_floor(self.floor.get());
                 }
 

@@ -11,7 +11,8 @@
 //! which no replica takes a step.
 
 use axolotl_registry_core::kernel::failover::{
-    EtcdWriteGuard, MAX_READ_GAP, ReplicaLeadershipPeriod, Revision, StorePosition, StoreWitness,
+    EtcdWriteGuard, MAX_READ_GAP, ReplicaLeadershipPeriod, Revision, StorePosition,
+    StoreRollbackWitness,
 };
 use stateright::{Model, Property};
 
@@ -71,7 +72,7 @@ struct Active {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Replica {
-    witness: StoreWitness,
+    witness: StoreRollbackWitness,
     /// The last write that the witness has seen.
     seen: Revision,
     /// Whether etcd was restored since the last read, which takes longer than [`MAX_READ_GAP`].
@@ -172,7 +173,7 @@ impl Failover {
         let found = StorePosition {
             etcd_cluster_id: 1,
             created_ms: 1,
-            last_write,
+            last_write_revision: last_write,
             has_chain: true,
         };
         let is_late = replica.was_away && self.mutant != Mutant::MissedWritesTrusted;

@@ -87,7 +87,10 @@ impl Record {
         match self {
             Self::Set(setting, height) => {
                 let values = setting.update();
-                ParamsChange::Set(Box::new(ParamsRequest { values, height }))
+                ParamsChange::Set(Box::new(ParamsRequest {
+                    new_values: values,
+                    activation_height: height,
+                }))
             }
             Self::Cancel => ParamsChange::Cancel,
             Self::Revoke => ParamsChange::Revoke,
@@ -114,7 +117,10 @@ pub struct Schedule(pub ParamsSchedule);
 impl Hash for Schedule {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let values = |params: ChainParams| (params.gas_limit, guarded(params));
-        let next = self.0.next.map(|next| (next.height, values(next.params)));
+        let next = self
+            .0
+            .scheduled_params
+            .map(|next| (next.activation_height, values(next.params)));
         (values(self.0.in_force), next).hash(hasher);
     }
 }

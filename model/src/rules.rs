@@ -3,7 +3,9 @@
 //! The model uses only these functions to decide whether a node or the registry may take a step, so a mutant is one
 //! rule changed in one place.
 
-use axolotl_common::{KeyPair, OfflineKeys, ParamsChange, QuorumRule, membership::MovedSeats};
+use axolotl_common::{
+    KeyPair, OfflineKeys, ParamsChange, QuorumRule, membership::SeatChangeCounts,
+};
 
 use crate::state::{Lock, Value};
 
@@ -392,7 +394,7 @@ pub fn may_be_named(mutant: Mutant, knows_last: bool) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeFacts {
     /// The seats that the record moves.
-    pub seats: MovedSeats,
+    pub seats: SeatChangeCounts,
     /// Each node that gains a seat has accepted it.
     pub is_accepted: bool,
     /// The offline keys have replaced the authority that signed the record, and this validator knows it.
@@ -404,12 +406,12 @@ pub struct ChangeFacts {
 /// Returns whether a validator votes for a change. Which changes need no delay is the product's own function.
 pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
     let seats = match mutant {
-        Mutant::SilenceNotAsked => MovedSeats {
-            lost_and_replaceable: facts.seats.lost_count,
+        Mutant::SilenceNotAsked => SeatChangeCounts {
+            leaving_without_change_delay: facts.seats.leaving_validators,
             ..facts.seats
         },
-        Mutant::ResizedAtOnce => MovedSeats {
-            gained_count: facts.seats.lost_count,
+        Mutant::ResizedAtOnce => SeatChangeCounts {
+            joining_validators: facts.seats.leaving_validators,
             ..facts.seats
         },
         _ => facts.seats,
@@ -432,7 +434,7 @@ pub fn votes_for_params(
         Mutant::WaitingApprovesParams => true,
         Mutant::PermissionsUnguarded => change
             .request()
-            .is_some_and(|request| request.values.permissions_administrator.is_some()),
+            .is_some_and(|request| request.new_values.permissions_administrator.is_some()),
         Mutant::WaitingRevokes => *change == ParamsChange::Revoke,
         _ => false,
     };

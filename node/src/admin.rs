@@ -305,13 +305,13 @@ fn unavailable(why: Notice) -> Response {
 /// Returns a refusal with its reason (RFC 9457).
 pub(crate) fn problem(status: StatusCode, why: Notice) -> Response {
     let problem = Problem {
-        kind: "about:blank".into(),
+        type_uri: "about:blank".into(),
         title: status.canonical_reason().unwrap_or("Error").into(),
         status: status.as_u16(),
         code: why.code,
         data: why.data,
         detail: why.message,
-        proof: None,
+        signed_stop_order: None,
     };
     (
         status,

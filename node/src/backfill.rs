@@ -138,8 +138,10 @@ async fn round(
     let outcomes = join_all(fetches).await;
 
     // If a source was too slow and no other did better, the cause may be this node's own line.
-    let has_any_chunk = outcomes.iter().any(|outcome| matches!(outcome, Ok(Ok(_))));
-    if !has_any_chunk && outcomes.iter().any(Result::is_err) {
+    let was_any_too_slow = outcomes
+        .iter()
+        .any(|outcome| matches!(outcome, Err(Miss::TooSlow)));
+    if was_any_too_slow && outcomes.iter().all(Result::is_err) {
         *min_speed = min_speed.lowered();
     }
 

@@ -11,7 +11,7 @@ use anyhow::Context;
 use axolotl_chain::MIN_RETAINED_BLOCKS;
 use axolotl_common::{
     Height, Origin, PublicKey,
-    registry_api::{DataBudget, HistoryReport},
+    registry_api::{BlockRetentionReport, DataBudget},
 };
 use axolotl_storage::DataDir;
 use tokio::sync::mpsc;
@@ -135,10 +135,10 @@ impl History {
 
     /// Returns the report for a heartbeat. The oldest block must be read afterwards: pruning that preceded the promise is
     /// visible then.
-    pub(crate) fn report(&self, damaged: bool) -> Option<HistoryReport> {
+    pub(crate) fn report(&self, damaged: bool) -> Option<BlockRetentionReport> {
         let is_limited = matches!(self.retention(), Retention::Blocks(_));
-        (!is_limited).then(|| HistoryReport {
-            budget: self.budget(),
+        (!is_limited).then(|| BlockRetentionReport {
+            data_size_budget: self.budget(),
             keeps_every_block: self.is_full_copy(),
             has_damaged_blocks: damaged,
         })

@@ -237,7 +237,7 @@ impl Gauges {
         self.state_copied.set(sample.state_copied);
         self.misbehaving.set(status.equivocators.len() as u64);
         self.damaged.set(status.damaged_blocks as u64);
-        self.set_latencies(&status.latencies);
+        self.set_latencies(&status.validator_latencies);
         for (validator, count) in &sample.missed_rounds {
             let label = [("validator", validator.to_string())];
             let counter = self.missed_rounds.get_or_create(&label);
@@ -245,16 +245,19 @@ impl Gauges {
         }
         // Validators of earlier epochs are left out.
         self.votes_missing.clear();
-        for report in &status.votes {
+        for report in &status.received_votes {
             let validator = [("validator", report.validator.to_string())];
             let missing = Duration::from_millis(report.votes_missing_for_ms.unwrap_or(0));
             let gauge = self.votes_missing.get_or_create(&validator);
             gauge.set(missing.as_secs_f64());
         }
-        for report in &status.proposal_faults {
+        for report in &status.block_proposal_faults {
             let counts = [
                 (BlockProposalFault::Invalid, report.invalid_blocks),
-                (BlockProposalFault::NotInTime, report.not_in_time),
+                (
+                    BlockProposalFault::NotInTime,
+                    report.blocks_not_executed_in_time,
+                ),
                 (BlockProposalFault::Withheld, report.withheld_blocks),
             ];
             for (fault, count) in counts {

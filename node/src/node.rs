@@ -11,11 +11,11 @@ use axolotl_common::registry_api::GovernanceProposalReport;
 use axolotl_common::{
     BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{
-        CatchUpProgress, DamageReport, LatencyReport, NodeSelfStatus, Notice, PendingRecordReport,
-        VoteReport,
+        BlockDamageReport, CatchUpProgress, LatencyReport, NodeSelfStatus, Notice,
+        PendingRecordReport, VoteReport,
     },
 };
-use axolotl_consensus::agent::Unfitness;
+use axolotl_consensus::agent::UnfitToVoteReason;
 use axolotl_engine::{
     engine::{self, CommitMeter, Engine, PendingRecordStatus},
     sync,
@@ -107,15 +107,15 @@ impl Node {
         let readiness = self.readiness();
         let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
         let halted = self.progress.borrow().halted.clone();
-        let hung = self.engine.is_hung().then_some(Unfitness::Hung);
+        let hung = self.engine.is_hung().then_some(UnfitToVoteReason::Hung);
         NodeSelfStatus {
             node_id: Some(self.label()),
             public_key: self.key,
             peer_id: self.key.peer_id(),
             volume_id: self.volume_id,
             incarnation: self.incarnation,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            versions: VERSIONS,
+            software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            supported_versions: VERSIONS,
             chain_id: Some(spec.chain.id.0),
             genesis_hash: Some(spec.chain.genesis_hash),
             height: head.height(),
@@ -123,29 +123,29 @@ impl Node {
             epoch: engine.epoch,
             forks: self.chain.forks().unwrap_or_default(),
             round: engine.round,
-            leader: head.last_builder,
-            is_validator: engine.is_validator && engine.unfitness.is_none(),
-            halted: halted.filter(|halt| halt.height == head.height()),
+            leader: head.block_builder,
+            is_validator: engine.is_validator && engine.unfit_reason.is_none(),
+            chain_halt: halted.filter(|halt| halt.last_block_height == head.height()),
             voting: engine.is_voting && hung.is_none(),
             unfit_reason: engine
-                .unfitness
+                .unfit_reason
                 .or(hung)
                 .map(|why| Notice::new(why.code(), why)),
             sealed_epoch: engine.sealed_epoch,
-            pending_record_epoch: engine.newest_pending_epoch,
+            pending_record_epoch: engine.newest_pending_record_epoch,
             pending_records: engine
                 .pending_records
                 .iter()
                 .map(|change| self.report(change))
                 .collect(),
-            proposal_faults,
+            block_proposal_faults: proposal_faults,
             equivocators: engine.equivocators.into_iter().collect(),
-            origin: self.chain.origin(),
+            genesis_height: self.chain.origin(),
             oldest_block: self.chain.oldest_block(),
-            oldest_state: self.chain.oldest_state(),
+            oldest_state_height: self.chain.oldest_state(),
             damaged_blocks,
             syncing,
-            ready: readiness == Readiness::Ready,
+            is_ready_for_transactions: readiness == Readiness::Ready,
             peer_count: self
                 .follower
                 .as_deref()
@@ -155,8 +155,8 @@ impl Node {
             last_commit_age_ms: engine
                 .last_decided_at
                 .map(|at| at.elapsed().as_millis() as u64),
-            votes: self.vote_reports(),
-            latencies: self.latency_reports(),
+            received_votes: self.vote_reports(),
+            validator_latencies: self.latency_reports(),
         }
     }
 
@@ -164,13 +164,13 @@ impl Node {
     pub(crate) fn lost_block(&self) -> Option<Height> {
         let (next, regains) = (
             self.chain.head().height().next(),
-            self.engine.status().borrow().height_to_regain,
+            self.engine.status().borrow().height_to_resync_before_voting,
         );
         (regains >= Some(next) && !self.chain.lacks_state()).then_some(next)
     }
 
     /// Returns the damage to this node's blocks, unless there was none lately.
-    pub(crate) fn damage(&self) -> Option<DamageReport> {
+    pub(crate) fn damage(&self) -> Option<BlockDamageReport> {
         let damaged = self
             .chain
             .repairs()
@@ -184,7 +184,7 @@ impl Node {
             .repairs()
             .damage_found_at()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
-        (block.is_some() || is_recent).then_some(DamageReport {
+        (block.is_some() || is_recent).then_some(BlockDamageReport {
             lowest_unrepaired_block: block,
         })
     }
@@ -212,10 +212,9 @@ impl Node {
     /// Returns the proposal among them.
     pub(crate) fn proposal(&self) -> Option<GovernanceProposalReport> {
         let validators = &self.chain.head().validators;
-        let change = self
-            .waiting()
-            .into_iter()
-            .rfind(|change| ProposedChange::of(validators, &change.signed.record).is_some())?;
+        let change = self.waiting().into_iter().rfind(|change| {
+            ProposedChange::of(validators, &change.signed_record.record).is_some()
+        })?;
         let PendingRecordReport {
             record_hash: record,
             waits_for,
@@ -223,17 +222,17 @@ impl Node {
         } = self.report(&change);
         Some(GovernanceProposalReport {
             record_hash: record,
-            approvals: change.signed.approvals.clone(),
+            approvals: change.signed_record.approvals.clone(),
             waits_for,
         })
     }
 
     fn report(&self, change: &PendingRecordStatus) -> PendingRecordReport {
-        let hash = change.signed.record.hash(&self.chain.spec().chain);
-        let waits_for = change.seat_fault.as_ref();
+        let hash = change.signed_record.record.hash(&self.chain.spec().chain);
+        let waits_for = change.objection_to_voting.as_ref();
         let waits_for = waits_for.map(|fault| Notice::new(fault.code(), fault));
         PendingRecordReport::new(
-            &change.signed,
+            &change.signed_record,
             hash,
             &self.chain.head().validators,
             waits_for,
@@ -245,7 +244,7 @@ impl Node {
         let ms = |at: Instant| at.elapsed().as_millis() as u64;
         let report = |arrival: &engine::VoteArrival| VoteReport {
             validator: arrival.validator,
-            height: arrival.height,
+            last_vote_height: arrival.height,
             last_vote_age_ms: ms(arrival.last_seen_at),
             votes_missing_for_ms: arrival.behind_others_since.map(ms),
         };
@@ -311,7 +310,10 @@ impl Node {
         let (waiting, missed_rounds) = {
             let status = self.engine.status();
             let engine = status.borrow();
-            (engine.work_pending_since, engine.missed_rounds.clone())
+            (
+                engine.work_pending_since,
+                engine.undecided_rounds_by_proposer.clone(),
+            )
         };
         let copied = self.sync.status().borrow().state_sync_progress;
         Sample {
@@ -351,8 +353,8 @@ impl Node {
     fn awaited_height(&self, head: Height) -> Option<Height> {
         let status = self.engine.status();
         let status = status.borrow();
-        status.height_to_regain.or(status
-            .height_proved_by_lost_vote
+        status.height_to_resync_before_voting.or(status
+            .past_head_implied_by_lost_vote
             .filter(|height| *height > head))
     }
 

@@ -43,8 +43,8 @@ pub(crate) async fn run(
         if head.height() != height || chain.lacks_state() {
             (height, since) = (head.height(), Instant::now());
         }
-        if let Some(halt) = unconfirmed.take_if(|halt| halt.height.next() < height) {
-            let (chain, last) = (chain.clone(), halt.height);
+        if let Some(halt) = unconfirmed.take_if(|halt| halt.last_block_height.next() < height) {
+            let (chain, last) = (chain.clone(), halt.last_block_height);
             if spawn_blocking(move || pause_after(&chain, last)).await? >= Some(limit) {
                 past = Some((Instant::now(), halt));
             }
@@ -53,7 +53,7 @@ pub(crate) async fn run(
         let age = since.elapsed();
         let halted = (age >= limit).then(|| {
             Box::new(ChainHalt {
-                height,
+                last_block_height: height,
                 seconds_without_block: age.as_secs(),
                 advice: None,
             })

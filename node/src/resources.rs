@@ -79,9 +79,9 @@ impl ResourceMeter {
                 disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
                 disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
-                data_bytes: data_bytes(&self.data_dir),
+                data_directory_bytes: data_bytes(&self.data_dir),
                 read_load: self.reads.take(time),
-                finality: self.finality.summary(now),
+                finality_latency: self.finality.summary(now),
             }),
         };
         last.found

@@ -428,10 +428,14 @@ impl Series {
 
     fn set(&self, status: &StatusResponse, now: SystemTime) {
         self.set_maintenance(status);
-        self.halted.set(status.readiness.halted.is_some().into());
+        self.halted
+            .set(status.healing_readiness.chain_halt.is_some().into());
         for (family, notices) in [
             (&self.warnings, &status.warnings),
-            (&self.healing_blocked, &status.readiness.healing_blocked_by),
+            (
+                &self.healing_blocked,
+                &status.healing_readiness.healing_blocked_by,
+            ),
         ] {
             family.clear();
             for notice in notices {
@@ -440,7 +444,7 @@ impl Series {
             }
         }
         self.conditions.clear();
-        for condition in status.conditions.iter().flatten() {
+        for condition in status.health_conditions.iter().flatten() {
             let labels = ConditionLabels {
                 code: condition.code.clone(),
                 severity: condition.severity.code(),
@@ -453,13 +457,17 @@ impl Series {
         for found in status.zones.iter().flat_map(|zones| &zones.zones) {
             let labels = ZoneLabels {
                 zone: found.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
-                loss: found.loss.code(),
+                loss: found.effect_of_loss.code(),
             };
             let validators = found.validators.len() as u64;
             self.zones.get_or_create(&labels).set(validators);
         }
         self.disk_full_in.clear();
-        for node in status.nodes.values().filter(|node| node.approved) {
+        for node in status
+            .nodes
+            .values()
+            .filter(|node| node.is_approved_for_seat)
+        {
             if let Some(seconds) = node.disk_full_in_s {
                 let node = node.id.to_string();
                 self.disk_full_in
@@ -614,7 +622,7 @@ impl Metrics {
         let now = SystemTime::now();
         self.series.set(status, now);
         self.series.set_backup_ages(backups, now);
-        if let Some(archive) = &status.archive {
+        if let Some(archive) = &status.backup_archive {
             let declare = || declare_backup_lag(&mut Catalog::new(&mut registry));
             self.backup_lag
                 .get_or_init(declare)

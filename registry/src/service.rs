@@ -41,7 +41,7 @@ use axolotl_common::{
     tokens::{TokenDerivationKey, TokenId},
 };
 use axolotl_registry_core::{
-    CallError, ControlStream, Core, CoreSettings, InputOutcome, Moment, Now, SentDirectives,
+    CallError, ClockReadings, ControlStream, Core, CoreSettings, InputOutcome, Now, SentDirectives,
     VerifiedCaller,
     instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Plan, PlanAction},
@@ -334,7 +334,7 @@ impl Registry {
     /// Uses the core for something that has no effects, such as a view.
     pub async fn with_core<T: Send + 'static>(
         &self,
-        view: impl FnOnce(&mut Core, Moment) -> T + Send + 'static,
+        view: impl FnOnce(&mut Core, ClockReadings) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(|owned, outside| Ok(view(&mut owned.core, outside.at())))
             .await
@@ -353,7 +353,7 @@ impl Registry {
     /// Passes the core an input that it always answers.
     pub async fn input<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T> + Send + 'static,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = input(&mut owned.core, outside.at());
@@ -365,7 +365,9 @@ impl Registry {
     /// Passes the core an input that it may refuse. A refused input may have effects, too.
     pub async fn call<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<Result<T, CallError>> + Send + 'static,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<Result<T, CallError>>
+        + Send
+        + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = input(&mut owned.core, outside.at());
@@ -398,7 +400,7 @@ impl Registry {
         token: Option<TokenId>,
         request: RegisterRequest,
     ) -> Result<RegisterResponse, ServiceError> {
-        let (key, process) = (signed.key, request.process);
+        let (key, process) = (signed.key, request.process_id);
         let caller = match token {
             Some(TokenId::Instance(_)) => self.clone(),
             _ => self.of_node(&key),
@@ -420,7 +422,9 @@ impl Registry {
             caller.with_core(move |core, at| core.nodes().frontier(at.now, signed, request));
         let mut response = answer.await?.map_err(CallError::from)?;
 
-        if let (Some(hold), Some(process)) = (&mut response.order_not_to_vote, request.process) {
+        if let (Some(hold), Some(process)) =
+            (&mut response.order_not_to_vote, request.starting_process_id)
+        {
             caller.sign_hold(hold, signed.key, process).await?;
         }
         Ok(response)

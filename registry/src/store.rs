@@ -30,7 +30,7 @@ use axolotl_common::{
 use axolotl_registry_core::{
     features::history::types::KeptData,
     instance::StoredManagedNode,
-    kernel::failover::{StoreWitness, fence_lost_writes},
+    kernel::failover::{StoreRollbackWitness, fence_lost_writes},
     stored::{StoreContents, StoreWrite, StoredGenesis, StoredRegistryStart},
     types::{
         node::{Equivocation, NodeRecord},
@@ -313,15 +313,15 @@ impl Store {
     /// When the store fails.
     pub fn load(&self) -> Result<StoreContents, StoreError> {
         Ok(StoreContents {
-            authority: self.authority()?,
+            authority_key: self.authority()?,
             registry_starts: self.all(Table::Starts, StoredRegistryStart::start)?,
             nodes: self.all(Table::Nodes, |r: &NodeRecord| r.label.clone())?,
-            managed: self.all(Table::Managed, |r: &StoredManagedNode| r.label.clone())?,
+            managed_nodes: self.all(Table::Managed, |r: &StoredManagedNode| r.label.clone())?,
             genesis: self.genesis()?,
             foreign_genesis_hash: self.get_meta("foreign_genesis")?,
             epoch_records: self
                 .all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
-            epoch: self.get_meta("epoch")?.unwrap_or_default(),
+            epoch_state: self.get_meta("epoch")?.unwrap_or_default(),
             validator_target: self.get_meta("target")?,
             highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),
             is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
@@ -335,17 +335,17 @@ impl Store {
             equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
                 *found.evidence.validator()
             })?,
-            last_undelivered_votes_swap: self.get_meta("swap")?,
-            seen_releases: self.get_meta("seen_releases")?,
-            accepted_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
-            history_floor: self.get_meta("floor")?,
+            last_unheard_validator_replacement: self.get_meta("swap")?,
+            configured_node_releases: self.get_meta("seen_releases")?,
+            accepted_block_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
+            block_retention_floor: self.get_meta("floor")?,
             requested_observers: self.get_meta("observers")?.unwrap_or_default(),
             newest_backups: self.get_meta("backup")?,
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
             zone_maintenance: self.get_meta("maintenance")?,
             highest_certificate: self.get_meta("certified")?,
-            epoch_ends: self.epoch_ends()?,
+            epoch_end_certificates: self.epoch_ends()?,
         })
     }
 
@@ -446,7 +446,7 @@ impl Store {
 
     /// Drops the lease and suspends an open recovery, if a witness cannot tell this store from a restored snapshot. It must be the
     /// first write of a term, since any write makes the witness trust what is left.
-    pub fn drop_unwitnessed(&mut self, witness: &StoreWitness) -> Result<(), StoreError> {
+    pub fn drop_unwitnessed(&mut self, witness: &StoreRollbackWitness) -> Result<(), StoreError> {
         if witness.trusts_lease() {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use axolotl_common::{
     Hash, Height, NodeId,
     registry_api::{
-        ArchiveProgressResponse, BLOCKS_PATH, RegisterResponse, SNAPSHOT_TICKET_HEADER,
+        ArchiverReportResponse, BLOCKS_PATH, RegisterResponse, SNAPSHOT_TICKET_HEADER,
         SnapshotReadTicket,
     },
 };
@@ -57,17 +57,24 @@ async fn progress_is_shown_and_only_news_changes_the_revision() {
         let metrics = String::from_utf8(api.get("/metrics").await.body).unwrap();
         metrics.contains("\naxolotl_registry_backup_lag_seconds ")
     };
-    assert!(api.status().await.archive.is_none() && !has_metric().await);
+    assert!(api.status().await.backup_archive.is_none() && !has_metric().await);
     let revision = async |at_head: bool| {
         let body = json!({"archived": {"height": 7, "timestamp": 1, "at_head": at_head}});
         let answer = post(&api, "/backup/progress", &body).await;
         answer
-            .json::<ArchiveProgressResponse>()
+            .json::<ArchiverReportResponse>()
             .registry_backup_revision
     };
 
     let first = revision(false).await;
-    assert_eq!(api.status().await.archive.unwrap().height, Some(Height(7)));
+    assert_eq!(
+        api.status()
+            .await
+            .backup_archive
+            .unwrap()
+            .newest_restorable_height,
+        Some(Height(7))
+    );
     assert!(lags(&api).await && has_metric().await);
     let base = json!({"took_ms": 1, "backup":
         {"height": 7, "state_root": Hash([7; 32]), "state_only": false, "source": "node1", "bytes": 1}});
@@ -134,7 +141,7 @@ async fn the_archiver_is_restarted_and_ends_with_the_registry() {
     });
     let app = App::start(config).await.unwrap();
     let api = Calls::new(app.address(), dir);
-    assert_eq!(api.status().await.archive, None);
+    assert_eq!(api.status().await.backup_archive, None);
     api.register_all(4).await;
     assert!(lags(&api).await);
     wait_for("a restart", || async { fs::metadata(dir.join("running")) }).await;
@@ -168,7 +175,8 @@ async fn the_decisions_in_a_lost_store_are_carried_over() {
     // A barred key, whose label a validator of the new store has.
     let barred = old.nodes.get_mut(&NodeId::numbered(2)).unwrap();
     barred.public_key = key(9).public();
-    (barred.approval, barred.leaving) = (SeatApproval::Revoked, Some(DepartureKind::Delete));
+    (barred.approval, barred.requested_departure) =
+        (SeatApproval::Revoked, Some(DepartureKind::Delete));
 
     let data = home.path().join("data");
     let [from, to] = [&lost, &home].map(|dir| dir.path().join("data/authority_key"));

@@ -17,13 +17,13 @@ async fn joins(registry: &TestRegistry, name: &str, seed: u8) -> bool {
     let answer = api.register(&key(seed), &request(seed)).await;
     if !answer.status.is_success() {
         assert_eq!(
-            answer.problem(answer.status.as_u16()).kind,
+            answer.problem(answer.status.as_u16()).type_uri,
             problem::JOIN_TOKEN
         );
         return false;
     }
     let joined: RegisterResponse = answer.json();
-    assert!(!api.status().await.nodes[&joined.node_id].approved);
+    assert!(!api.status().await.nodes[&joined.node_id].is_approved_for_seat);
     true
 }
 

@@ -141,7 +141,7 @@ async fn large_bodies_that_never_end_make_room_for_answers() {
         node_id: NodeId::numbered(1),
         directive_number: 1 << 32,
         refusal: Some(Notice::new("x", "x".repeat(1 << 20))),
-        recovery: None,
+        recovery_answer: None,
     };
     let body = serde_json::to_vec(&answer).unwrap();
     wait_for("an answer to an order", || async {

@@ -44,10 +44,10 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
     // Out of order on purpose; the order of validators is by number, the leader first.
     for (i, missing) in [(3, 3), (2, 2), (4, 1)] {
         let mut request = request(i);
-        request.wants_first_seat = i == 2;
+        request.wants_first_genesis_seat = i == 2;
         let answer: RegisterResponse = api.register(&key(i), &request).await.json();
         assert_eq!(
-            (answer.registrations_missing, answer.genesis),
+            (answer.nodes_missing_for_genesis, answer.genesis),
             (missing, None)
         );
     }
@@ -57,7 +57,7 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
     assert_eq!(forming.code, "nodes_awaited");
     assert_eq!(forming.field("missing"), Some(&1.into()));
     let last = RegisterRequest {
-        wants_first_seat: false,
+        wants_first_genesis_seat: false,
         ..request(1)
     };
     let answer: RegisterResponse = api.register(&key(1), &last).await.json();
@@ -116,7 +116,7 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
     // Too late for the genesis: a learner.
     let answer: RegisterResponse = api.register(&key(5), &request(5)).await.json();
     assert_eq!(
-        (answer.role, answer.registrations_missing),
+        (answer.role, answer.nodes_missing_for_genesis),
         (Role::Learner, 0)
     );
     registry.stop().await;
@@ -142,7 +142,7 @@ async fn calls_that_are_not_the_nodes_are_refused() {
     };
     let join = || bare.signed(&key(1), Method::POST, "/register", &request(1));
     let refused = api.send(join()).await.unwrap().problem(401);
-    assert_eq!(refused.kind, problem::JOIN_TOKEN);
+    assert_eq!(refused.type_uri, problem::JOIN_TOKEN);
     let line = std::fs::read_to_string(&api.join_token).unwrap();
     let other =
         TokenDerivationKey::derive(&key(99)).token(line.parse::<Token>().unwrap().id().clone());
@@ -154,7 +154,7 @@ async fn calls_that_are_not_the_nodes_are_refused() {
     ] {
         let wrong = join().header(HEADER_TOKEN, proof);
         let refused = api.send(wrong).await.unwrap().problem(401);
-        assert_eq!(refused.kind, problem::JOIN_TOKEN);
+        assert_eq!(refused.type_uri, problem::JOIN_TOKEN);
     }
     assert!(api.status().await.nodes.is_empty());
 
@@ -165,14 +165,14 @@ async fn calls_that_are_not_the_nodes_are_refused() {
     api.beat(&key(2), &beat(1, 1, 1)).await.problem(401);
     api.beat(&key(9), &beat(1, 1, 1)).await.problem(401);
     let unknown = api.beat(&key(9), &beat(9, 1, 1)).await.problem(404);
-    assert_eq!(unknown.kind, problem::UNKNOWN_NODE);
+    assert_eq!(unknown.type_uri, problem::UNKNOWN_NODE);
 
     let body = serde_json::to_vec(&beat(1, 5, 1)).unwrap();
     let (now, counter) = (now_ms(), next_counter());
     let call = || api.signed_at(&key(1), Method::POST, "/health", &body, now, counter);
     assert_eq!(api.send(call()).await.unwrap().status, 200);
     let replayed = api.send(call()).await.unwrap().problem(409);
-    assert_eq!(replayed.kind, problem::REPLAY);
+    assert_eq!(replayed.type_uri, problem::REPLAY);
     assert_eq!(replayed.data.unwrap()["what"], "counter");
     api.beat(&key(1), &beat(1, 5, 1)).await.problem(409);
     let mut restarted = beat(1, 6, 1);
@@ -205,7 +205,7 @@ async fn calls_that_are_not_the_nodes_are_refused() {
             next_counter(),
         );
         let refused = api.send(call).await.unwrap().problem(401);
-        assert_eq!(refused.kind, problem::CLOCK);
+        assert_eq!(refused.type_uri, problem::CLOCK);
         assert_eq!(refused.code, "clock");
     }
     let before = now_ms() - 25_000;
@@ -318,7 +318,7 @@ async fn malformed_calls_are_problems() {
     let whole = whole.header("content-type", "application/json");
     let whole = whole.body("{\"target_nodes\":5.0}");
     let answer = api.send(whole).await.unwrap().problem(409);
-    assert_eq!(answer.kind, problem::FORMING);
+    assert_eq!(answer.type_uri, problem::FORMING);
     // Unknown fields are ignored.
     let mut body = serde_json::to_value(request(1)).unwrap();
     body["colour"] = "green".into();
@@ -339,14 +339,14 @@ async fn labels_leaders_and_volumes_are_kept_apart() {
         request
     };
     let two_leaders = api
-        .register(&key(3), &with(3, &|r| r.wants_first_seat = true))
+        .register(&key(3), &with(3, &|r| r.wants_first_genesis_seat = true))
         .await
         .problem(422);
     assert_eq!(two_leaders.code, "two_leaders");
     assert_eq!(two_leaders.data.unwrap()["node"], "node1");
     let wished = with(3, &|r| r.node_id = Some(NodeId::numbered(2)));
     let taken = api.register(&key(3), &wished).await.problem(409);
-    assert_eq!(taken.kind, problem::LABEL_TAKEN);
+    assert_eq!(taken.type_uri, problem::LABEL_TAKEN);
     let volume = with(3, &|r| r.volume_id = VolumeId([2; 16]));
     api.register(&key(3), &volume).await.problem(409);
     api.register(&key(2), &with(2, &|r| r.volume_id = VolumeId([7; 16])))
@@ -414,7 +414,7 @@ async fn an_empty_store_that_meets_a_chain_forms_no_second_one() {
     let mut stranger = request(4);
     stranger.genesis_hash = Some(Hash([7; 32]));
     let refused = api.register(&key(4), &stranger).await.problem(409);
-    assert_eq!(refused.kind, problem::STORE_LOST);
+    assert_eq!(refused.type_uri, problem::STORE_LOST);
     assert_eq!(refused.code, "store_lost");
     api.get("/readyz").await.problem(503);
     assert_eq!(api.get("/livez").await.status, 200);
@@ -437,7 +437,7 @@ async fn a_node_of_another_chain_is_refused() {
     let mut stranger = request(5);
     stranger.genesis_hash = Some(Hash([7; 32]));
     let refused = api.register(&key(5), &stranger).await.problem(409);
-    assert_eq!(refused.kind, problem::OTHER_CHAIN);
+    assert_eq!(refused.type_uri, problem::OTHER_CHAIN);
     assert_eq!(api.get("/readyz").await.status, 200);
     registry.stop().await;
 }
@@ -481,10 +481,10 @@ async fn failures_are_taken_from_nodes_and_operators() {
         node_id: Some(NodeId::numbered(1)),
         reason: "no commit".to_owned(),
         epoch: Epoch(0),
-        height: 2.into(),
+        undecided_height: 2.into(),
         round: 4.into(),
         last_commit_age_ms: 10_000,
-        peers: vec![],
+        reachable_peers: vec![],
     };
     let call = api.signed(&key(1), Method::POST, "/consensus-failure", &report);
     let answer = api.send(call).await.unwrap();

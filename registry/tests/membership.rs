@@ -9,7 +9,7 @@ use axolotl_common::{
     ChainRef, CommitCertificate, Epoch, Fork, Hash, Height, Round, SignedRecord, SupportedVersions,
     certificate::{VoteKind, vote_sign_bytes},
     registry_api::{
-        FrontierRequest, FrontierResponse, Heartbeat, MembershipResponse, PlanResponse,
+        AcceptedChangeResponse, FrontierRequest, FrontierResponse, Heartbeat, MembershipResponse,
         RegisterRequest, VoteReport, problem,
     },
 };
@@ -72,7 +72,7 @@ impl Nodes {
             epoch: self.epoch,
             height: Height(height),
             round: Round(0),
-            block: Hash([7; 32]),
+            block_hash: Hash([7; 32]),
             signatures: Vec::new(),
         };
         let precommit = vote_sign_bytes(
@@ -81,7 +81,7 @@ impl Nodes {
             certificate.height,
             certificate.round,
             VoteKind::Precommit,
-            Some(certificate.block),
+            Some(certificate.block_hash),
         );
         let sign = |signer: &u8| (key(*signer).public(), key(*signer).sign(&precommit));
         certificate.signatures = signers.iter().map(sign).collect();
@@ -89,7 +89,7 @@ impl Nodes {
         self.seq += 1;
         let report = Heartbeat {
             epoch: self.epoch,
-            certificate: Some(Box::new(certificate.clone())),
+            head_certificate: Some(Box::new(certificate.clone())),
             ..beat(1, self.seq, height)
         };
         let answer = self.api.beat(&key(1), &report).await;
@@ -101,7 +101,7 @@ impl Nodes {
     fn frontier_request(&self, signer: u8) -> reqwest::RequestBuilder {
         let question = FrontierRequest {
             epoch: Epoch(0),
-            process: None,
+            starting_process_id: None,
         };
         let body = serde_json::to_vec(&question).unwrap();
         let yesterday = now_ms() - 86_400_000;
@@ -166,7 +166,7 @@ async fn a_scale_target_out_of_range_is_refused_with_the_allowed_limits() {
             .admin(Method::POST, "/scale", &body)
             .await
             .problem(422);
-        assert_eq!(refused.kind, problem::LIMITS);
+        assert_eq!(refused.type_uri, problem::LIMITS);
         assert_eq!(refused.code, "limits");
         let data = refused.data.unwrap();
         assert_eq!((&data["min"], &data["max"]), (&2.into(), &10.into()));
@@ -199,7 +199,7 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
         .admin(Method::POST, "/scale", "{\"target_nodes\":5}")
         .await;
     assert_eq!(answer.status, StatusCode::ACCEPTED, "{answer:?}");
-    let answer: PlanResponse = answer.json();
+    let answer: AcceptedChangeResponse = answer.json();
     assert_eq!((answer.target_nodes, answer.voting_nodes), (5, 4));
     assert!(
         answer
@@ -289,7 +289,7 @@ async fn a_silent_validator_is_swapped_for_a_standby_and_a_raise_waits() {
     nodes.beat(&[1, 2, 3, 4, 5]).await;
     let record = nodes.pending(&[1, 2, 4, 5]).await;
     assert_eq!(names(&record), ["node1", "node2", "node5", "node4"]);
-    let answer: PlanResponse = nodes
+    let answer: AcceptedChangeResponse = nodes
         .admin(Method::POST, "/scale", "{\"target_nodes\":6}")
         .await
         .json();
@@ -319,11 +319,14 @@ async fn a_barred_validator_gets_the_end_of_its_epoch_and_nothing_else() {
 
     let ask = async |request| nodes.api.send(request).await.unwrap();
     let mut expected = FrontierResponse::default();
-    expected.proofs.certificates.push(last_of_its_epoch);
+    expected
+        .frontier_proofs
+        .certificates
+        .push(last_of_its_epoch);
     let barred: FrontierResponse = ask(nodes.frontier_request(2)).await.json();
     assert_eq!(barred, expected);
 
-    expected.certificate = Some(Box::new(highest));
+    expected.highest_certificate = Some(Box::new(highest));
     let seated: FrontierResponse = ask(nodes.frontier_request(3)).await.json();
     assert_eq!(seated, expected);
 
@@ -388,11 +391,11 @@ async fn a_fork_whose_record_lost_its_block_is_signed_again() {
     let (registry, mut nodes) = four(dir.path()).await;
     for i in 1..=4 {
         let versions = SupportedVersions {
-            fork: Fork(3),
+            newest_fork: Fork(3),
             ..SupportedVersions::default()
         };
         let request = RegisterRequest {
-            versions,
+            supported_versions: versions,
             ..request(i)
         };
         assert_eq!(nodes.api.register(&key(i), &request).await.status, 200);
@@ -447,12 +450,12 @@ async fn a_member_whose_votes_do_not_arrive_is_shown_until_they_do() {
         for i in 1..=4_u8 {
             let report = |other: u8| VoteReport {
                 validator: key(other).public(),
-                height: Height(if other == 4 && missed { 90 } else { 100 }),
+                last_vote_height: Height(if other == 4 && missed { 90 } else { 100 }),
                 last_vote_age_ms: 9_000,
                 votes_missing_for_ms: (other == 4 && missed).then_some(8_500),
             };
             let beat = Heartbeat {
-                votes: (1..=4).filter(|other| *other != i).map(report).collect(),
+                received_votes: (1..=4).filter(|other| *other != i).map(report).collect(),
                 ..beat(i, nodes.seq, 100)
             };
             let answer = nodes.api.beat(&key(i), &beat).await;

@@ -10,7 +10,7 @@ use crate::support::{Calls, TestRegistry, beat, key, unhealthy_after, wait_for};
 async fn incident_of(api: &Calls, number: u64) -> Result<Incident, Vec<Incident>> {
     let IncidentsResponse { incidents } = api.get("/incidents").await.json();
     let mut oldest_first = incidents.iter().rev();
-    let found = oldest_first.find(|one| one.nodes.contains(&NodeId::numbered(number)));
+    let found = oldest_first.find(|one| one.failed_nodes.contains(&NodeId::numbered(number)));
     found.cloned().ok_or(incidents)
 }
 

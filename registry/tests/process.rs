@@ -152,7 +152,7 @@ async fn crashed_nodes_come_back_stopped_ones_do_not() {
     let status = api.status().await;
     let node = &status.nodes[&NodeId::numbered(1)];
     assert_eq!(
-        (node.managed, node.state),
+        (node.is_managed_by_registry, node.state),
         (true, NodeState::Starting),
         "{node:?}"
     );

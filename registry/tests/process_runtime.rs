@@ -43,9 +43,9 @@ fn spec(number: u64, release: Option<&str>) -> SpawnSpec {
         node_number: number,
         spawn_attempt: 1,
         is_first_genesis_validator: false,
-        observer: false,
+        is_observer: false,
         is_archive_node: false,
-        home_machine: None,
+        machine_with_node_data: None,
         zone_under_maintenance: None,
         preferred_zones: Vec::new(),
         program_path_or_image: release.map(str::to_owned),
@@ -159,8 +159,8 @@ async fn another_store_takes_charge_of_a_running_node() {
     restarted.stop(&started).await.unwrap();
     assert_eq!(taken.unwrap(), started);
     let found = found.unwrap();
-    assert_eq!((&found[0].instance, &found[0].ended), (&started, &None));
-    assert!(restarted.list().await.unwrap()[0].ended.is_some());
+    assert_eq!((&found[0].instance, &found[0].exit), (&started, &None));
+    assert!(restarted.list().await.unwrap()[0].exit.is_some());
 
     assert_eq!(
         restarted.chain_data().await.unwrap(),

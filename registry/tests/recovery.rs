@@ -83,7 +83,10 @@ async fn a_lost_quorum_is_shown_with_what_is_missing() {
         ),
         (4, 3, 2)
     );
-    assert_eq!((shown.survivor_count, shown.tolerated_liars), (0, -2));
+    assert_eq!(
+        (shown.survivor_count, shown.tolerated_lying_survivors),
+        (0, -2)
+    );
     registry.stop().await;
 }
 
@@ -106,7 +109,7 @@ async fn a_refused_registry_does_nothing_and_says_so() {
             node_id: NodeId::numbered(i.into()),
             directive_number: 1,
             refusal: Some(Notice::new("other_store", "it is older")),
-            recovery: Some(Box::new(RecoveryAnswer {
+            recovery_answer: Some(Box::new(RecoveryAnswer {
                 newest_registry_start: Some(met),
                 ..RecoveryAnswer::default()
             })),
@@ -146,7 +149,7 @@ async fn answers_are_bounded() {
         node_id: NodeId::numbered(1),
         directive_number: 1,
         refusal: None,
-        recovery: Some(Box::new(RecoveryAnswer::default())),
+        recovery_answer: Some(Box::new(RecoveryAnswer::default())),
     };
     let call = api.signed(&key(1), Method::POST, "/control/answers", &answer);
     assert_eq!(api.send(call).await.unwrap().status, 202);
@@ -155,7 +158,7 @@ async fn answers_are_bounded() {
         id: StartId([7; 16]),
     };
     let ballot = |counter, attempt| Ballot {
-        start: start(counter),
+        registry_start: start(counter),
         attempt,
     };
     for (met, promised, status) in [
@@ -170,7 +173,7 @@ async fn answers_are_bounded() {
             ..RecoveryAnswer::default()
         };
         let answer = ControlAnswer {
-            recovery: Some(Box::new(recovery)),
+            recovery_answer: Some(Box::new(recovery)),
             ..answer.clone()
         };
         let call = api.signed(&key(1), Method::POST, "/control/answers", &answer);
@@ -206,23 +209,23 @@ async fn a_key_has_one_process() {
     assert_eq!(stream.status(), 200);
     let second = RegisterRequest {
         incarnation: 2,
-        process: ProcessId([92; 16]),
+        process_id: ProcessId([92; 16]),
         ..request(1)
     };
     // So is one from a copy of the directory, with as many starts.
     let copied = RegisterRequest {
-        process: ProcessId([93; 16]),
+        process_id: ProcessId([93; 16]),
         ..request(1)
     };
     let refused_with = async |other: &RegisterRequest, code: &str| {
         let refused = api.register(&key(1), other).await.problem(409);
-        assert_eq!(refused.kind, problem::OTHER_PROCESS);
+        assert_eq!(refused.type_uri, problem::OTHER_PROCESS);
         assert_eq!(refused.code, code);
         let is_for = |process| {
             refused.refuses_process(&first.authority_key, 7777, &key(1).public(), process)
         };
         assert!(
-            is_for(&other.process) && !is_for(&request(1).process),
+            is_for(&other.process_id) && !is_for(&request(1).process_id),
             "{refused:?}"
         );
     };

@@ -62,14 +62,14 @@ async fn the_join_token_makes_nobody_a_validator() {
     let api = registry.api();
     // The first that come are strangers: one claims to lead, one has the label of a later node.
     let mut first = request(STRANGER);
-    first.wants_first_seat = true;
+    first.wants_first_genesis_seat = true;
     let joined: RegisterResponse = api.register(&key(STRANGER), &first).await.json();
     assert!(
         joined.message.contains("nodes approve"),
         "{}",
         joined.message
     );
-    assert_eq!(joined.registrations_missing, 4);
+    assert_eq!(joined.nodes_missing_for_genesis, 4);
     api.register_all(3).await;
     let forming = api.status().await.genesis_waits_for.unwrap();
     assert!(
@@ -104,17 +104,17 @@ async fn the_join_token_makes_nobody_a_validator() {
             .iter()
             .any(|target| target["labels"]["node"] == label.as_str())
     };
-    assert!(!api.node(&label).await.approved && !is_scraped().await);
+    assert!(!api.node(&label).await.is_approved_for_seat && !is_scraped().await);
     assert_eq!(
         dialled_at().await,
         0,
         "a stranger's addresses are given to nobody"
     );
     assert_eq!(decide("approve", &label).await.status, 200);
-    assert!(api.node(&label).await.approved && is_scraped().await);
+    assert!(api.node(&label).await.is_approved_for_seat && is_scraped().await);
     assert_eq!(dialled_at().await, 1);
     assert_eq!(decide("revoke", &label).await.status, 200);
-    assert!(!api.node(&label).await.approved);
+    assert!(!api.node(&label).await.is_approved_for_seat);
     let refused = decide("revoke", &NodeId::numbered(1)).await.problem(409);
     assert_eq!(refused.code, "has_seat");
     decide("approve", &NodeId::numbered(77)).await.problem(404);
@@ -128,7 +128,7 @@ async fn a_token_for_a_validator_works_once() {
     let api = registry.api();
     api.register_all(4).await;
     let wanted = TokenRequest {
-        key: None,
+        bound_node_key: None,
         valid_for_s: 60,
     };
     let (calls, token) = api.with_token(dir.path(), &wanted).await;
@@ -137,14 +137,14 @@ async fn a_token_for_a_validator_works_once() {
         .await
         .json();
     assert_eq!(joined.role, Role::Learner);
-    assert!(api.node(&joined.node_id).await.approved);
+    assert!(api.node(&joined.node_id).await.is_approved_for_seat);
     let (second, third) = (STRANGER + 1, STRANGER + 2);
     let refused = calls.register(&key(second), &request(second)).await;
-    assert_eq!(refused.problem(401).kind, problem::JOIN_TOKEN);
+    assert_eq!(refused.problem(401).type_uri, problem::JOIN_TOKEN);
 
     // Of another key, expired, revoked.
     let bound = TokenRequest {
-        key: Some(key(third).public()),
+        bound_node_key: Some(key(third).public()),
         valid_for_s: 60,
     };
     let (calls, _) = api.with_token(dir.path(), &bound).await;
@@ -155,7 +155,7 @@ async fn a_token_for_a_validator_works_once() {
     let joined = calls.register(&key(third), &request(third)).await;
     assert_eq!(joined.status, 200);
     let expired = TokenRequest {
-        key: None,
+        bound_node_key: None,
         valid_for_s: 0,
     };
     let (calls, _) = api.with_token(dir.path(), &expired).await;

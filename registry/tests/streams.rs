@@ -144,7 +144,7 @@ async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
         .json::<MembershipResponse>()
         .authority_key;
     assert!(first.verify(&authority) && second.verify(&authority));
-    assert_eq!((first.chain_id, first.to), (0, key(1).public()));
+    assert_eq!((first.chain_id, first.recipient_key), (0, key(1).public()));
     assert!(second.sequence_number > first.sequence_number);
     let Directive::Peers { peers } = &second.directive else {
         panic!("{second:?}");
@@ -163,7 +163,7 @@ async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
         node_id: NodeId::numbered(1),
         directive_number: third.sequence_number,
         refusal: None,
-        recovery: None,
+        recovery_answer: None,
     };
     let call = api.signed(&key(1), Method::POST, "/control/answers", &answer);
     assert_eq!(api.send(call).await.unwrap().status, 202);
@@ -205,7 +205,7 @@ async fn the_list_of_peers_is_complete_and_comes_with_each_change_of_it() {
     again.incarnation = 2;
     api.register(&key(2), &again).await;
     again.incarnation = 3;
-    again.addresses = vec![
+    again.p2p_addresses = vec![
         "/ip4/10.0.0.2/tcp/1".to_owned(),
         "/ip6/::1/tcp/2".to_owned(),
     ];

@@ -246,12 +246,12 @@ fn signed(entry: &LogEntry) -> Option<(Slot, Choice)> {
             let vote = &signed.vote;
             let kind = Some(vote.kind);
             let slot = (vote.validator, vote.epoch, vote.height, vote.round, kind);
-            Some((slot, (vote.block, None)))
+            Some((slot, (vote.block_hash, None)))
         }
         LogEntry::Proposal(signed) => {
             let made = &signed.proposal;
             let slot = (made.proposer, made.epoch, made.height, made.round, None);
-            Some((slot, (Some(made.block), made.valid_round)))
+            Some((slot, (Some(made.block_hash), made.valid_round)))
         }
         _ => None,
     }
@@ -298,7 +298,7 @@ mod tests {
                 height: Height(7),
                 round: Round(0),
                 kind: VoteKind::Precommit,
-                block: Some(Hash([block; 32])),
+                block_hash: Some(Hash([block; 32])),
                 validator: key.public(),
             };
             let record = LogRecord {

@@ -326,7 +326,7 @@ impl KubernetesCluster {
             POLL,
             async || {
                 let mut known = membership::validators(self.membership().await?)?;
-                let kept = self.status().await?.kept_data.into_iter();
+                let kept = self.status().await?.removed_nodes_kept_data.into_iter();
                 known.extend(kept.map(|kept| kept.node.to_string()));
                 let claims = self.of_nodes("persistentvolumeclaims").await?;
                 let mut volumes = claims.iter().map(|claim| label(claim, "node"));

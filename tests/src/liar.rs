@@ -127,7 +127,7 @@ impl Liar {
         node: JsonRpc,
     ) -> anyhow::Result<Self> {
         let record = document.first_epoch_record();
-        let set = ValidatorSet::new(&document.chain(), &record, document.axolotl().quorum);
+        let set = ValidatorSet::new(&document.chain(), &record, document.axolotl().quorum_rule);
         let (spec, state) = ChainSpec::from_document(document)?;
         let state = MemoryState::from_diff(&state);
         let head = Arc::new(AtomicU64::new(0));
@@ -350,13 +350,13 @@ impl Liar {
             epoch: self.set.epoch(),
             height,
             round: Round(0),
-            block: Hash(block.0),
+            block_hash: Hash(block.0),
             valid_round: None,
             proposer: self.key.public(),
         };
         let signature = self.key.sign(&proposal.sign_bytes(&self.spec.chain));
         let message = Message {
-            copy_number: u64::from_le_bytes(random_bytes()),
+            gossip_dedup_nonce: u64::from_le_bytes(random_bytes()),
             payload: Payload::Proposal {
                 proposal: SignedProposal {
                     proposal,

@@ -249,7 +249,7 @@ pub async fn withstands(
             let status = wait::until("the status", CALL, async || cluster.status().await).await?;
             for node in status.nodes.values() {
                 let is_watched = watched.contains(&node.id.as_str());
-                let is_voting = node.is_healthy && node.symptom.is_none();
+                let is_voting = node.is_healthy && node.voting_fault.is_none();
                 ensure!(is_voting || !is_watched, "{name}: {node:?}");
             }
         }

@@ -211,7 +211,7 @@ struct Outcome {
 impl Outcome {
     fn text(&self, verb: &str) -> String {
         let (manifest, summary) = (&self.manifest, &self.manifest.summary);
-        let (path, size) = (self.path.display(), DecimalBytes(summary.bytes));
+        let (path, size) = (self.path.display(), DecimalBytes(summary.size_bytes));
         let registry = match self.password_checked {
             true => "encrypted; the password opens it",
             false => "encrypted; the password was not checked",
@@ -223,7 +223,7 @@ impl Outcome {
             ),
             (
                 "Taken",
-                format!("{} from {}", manifest.time, summary.source),
+                format!("{} from {}", manifest.time, summary.source_node),
             ),
             (
                 "Blocks",
@@ -393,12 +393,12 @@ impl Job {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
                 let bases = session.archive.outline()?.bases.into_iter();
                 let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
-                session.retain(&newest.ok_or(error)?.holdings.position.timelines);
+                session.retain(&newest.ok_or(error)?.holdings.chain_end.timelines);
                 Box::pin(session.take_base()).await?
             }
             taken => taken?,
         };
-        let (line, height) = (&new.base.holdings.position.timelines, new.base.height());
+        let (line, height) = (&new.base.holdings.chain_end.timelines, new.base.height());
         let has_key = session.save_registry(line.current()).await?;
         let mut catalog = session.archive.outline()?;
         // A full base, from nodes that are too old for packs, has the history itself.

@@ -14,7 +14,7 @@ use axolotl_client::{
 };
 use axolotl_common::{
     BlockRanges, NodeId, ProcessId,
-    registry_api::{HISTORY_OFFERS_PATH, HistoryOffer, HistoryOfferResponse},
+    registry_api::{HISTORY_OFFERS_PATH, OldBlocksOffer, OldBlocksOfferResponse},
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::genesis_file::GenesisSummary;
@@ -50,14 +50,14 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Asks which blocks are missing, and takes no request.
-    pub(crate) async fn ask(&self) -> anyhow::Result<HistoryOfferResponse> {
+    pub(crate) async fn ask(&self) -> anyhow::Result<OldBlocksOfferResponse> {
         self.offer(None).await
     }
 
-    async fn offer(&self, holds: Option<BlockRanges>) -> anyhow::Result<HistoryOfferResponse> {
-        let offer = HistoryOffer {
-            reader_process: self.id,
-            node: self.node.clone(),
+    async fn offer(&self, holds: Option<BlockRanges>) -> anyhow::Result<OldBlocksOfferResponse> {
+        let offer = OldBlocksOffer {
+            serving_process_id: self.id,
+            data_source_node: self.node.clone(),
             offered_blocks: holds,
         };
         let deadline = Instant::now() + REGISTRY_TIMEOUT;
@@ -91,13 +91,15 @@ impl<'a> HistoryReader<'a> {
             let holds = history.holds();
             let work = self.offer(Some(holds.clone())).await?;
             let left = work.missing_blocks.intersection(&holds);
-            if left.is_empty() || (work.request.is_none() && asked.elapsed() > IDLE_TIMEOUT) {
+            if left.is_empty()
+                || (work.relayed_block_request.is_none() && asked.elapsed() > IDLE_TIMEOUT)
+            {
                 return Ok(work.missing_blocks);
             }
             let total = bar.length().unwrap_or(0).max(left.count());
             bar.set_length(total);
             bar.set_position(total - left.count());
-            let Some(request) = work.request else {
+            let Some(request) = work.relayed_block_request else {
                 continue;
             };
             let data = hex::decode(&request.request_hex)

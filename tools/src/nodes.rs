@@ -198,8 +198,8 @@ fn seen_by(
 fn registered_json(node: &NodeStatus) -> Value {
     json!({
         "id": node.id, "peer_id": node.peer_id, "state": node.state, "role": node.role,
-        "height": node.height, "rpc_url": url_of(node), "voting": node.voting, "symptom": node.symptom,
-        "proposal_faults": node.proposal_faults,
+        "height": node.height, "rpc_url": url_of(node), "voting": node.voting, "symptom": node.voting_fault,
+        "proposal_faults": node.block_proposal_faults,
     })
 }
 

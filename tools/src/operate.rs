@@ -114,11 +114,11 @@ impl Progress {
 /// Waits until every node has the latest change, since the next command may ask any of them.
 async fn await_nodes(registry: &RegistryClient, mut status: StatusResponse) -> StatusResponse {
     let deadline = Instant::now() + SPREAD_TIMEOUT;
-    while !status.readiness.nodes_behind_on_epoch.is_empty() && Instant::now() < deadline {
+    while !status.healing_readiness.nodes_behind_on_epoch.is_empty() && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
         status = registry.status().await.unwrap_or(status);
     }
-    for node in &status.readiness.nodes_behind_on_epoch {
+    for node in &status.healing_readiness.nodes_behind_on_epoch {
         output::note(&format!("warning: {node} has not reported the change yet"));
     }
     status
@@ -195,7 +195,7 @@ impl<'a> Operation<'a> {
                         stage: Stage::Pending,
                         detail: line,
                     } => match status
-                        .readiness
+                        .healing_readiness
                         .healing_blocked_by
                         .first()
                         .or(status.planned_work.first())

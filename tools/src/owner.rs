@@ -227,8 +227,8 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
                 .sign(&Endorsement::signed_bytes(&spec.chain, &node, &volume))
                 .await?;
             let endorsement = Endorsement {
-                owner: key.public(),
-                node,
+                owner_key: key.public(),
+                node_key: node,
                 volume,
                 signature,
             };
@@ -245,8 +245,8 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
                 .sign(&Revocation::signed_bytes(&spec.chain, &args.node))
                 .await?;
             let revocation = Revocation {
-                owner: key.public(),
-                node: args.node,
+                owner_key: key.public(),
+                node_key: args.node,
                 signature,
             };
             deliver(

@@ -208,7 +208,7 @@ async fn take_over(args: &OperatorArgs, sources: &Sources) -> anyhow::Result<Str
     let registry = args.connect(sources)?;
     let chain: MembershipResponse = registry.read("/membership").await?;
     let request = RecoverRequest {
-        epoch: chain.epoch.context("there is no chain yet")?,
+        epoch_in_force: chain.epoch.context("there is no chain yet")?,
         take_over: true,
         ..RecoverRequest::default()
     };

@@ -175,8 +175,8 @@ pub async fn run(
 
     let PreparedRestore {
         mut report,
-        decision,
-        history,
+        recovery_to_request: decision,
+        old_blocks_to_deliver: history,
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
 
     if !target.leaves_site_unchanged(&args) {
@@ -193,7 +193,7 @@ pub async fn run(
             _ => {}
         }
         if let Some(report) = &mut report {
-            report.restored = true;
+            report.was_restore_carried_out = true;
         }
     }
 

@@ -264,14 +264,14 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         chain
             .snapshots()
             .export(&mut &file, args.blocks, &mut |progress: ExportProgress| {
-                if progress.older_blocks > 0 && !with_blocks {
+                if progress.written_older_block_count > 0 && !with_blocks {
                     with_blocks = true;
                     bar.reset();
-                    bar.set_length(chain.origin().blocks_up_to(progress.height));
+                    bar.set_length(chain.origin().blocks_up_to(progress.snapshot_height));
                 }
                 match with_blocks {
-                    true => bar.set_position(progress.older_blocks),
-                    false => bar.set_position(progress.state.share),
+                    true => bar.set_position(progress.written_older_block_count),
+                    false => bar.set_position(progress.state_progress.share),
                 }
             });
     bar.finish_and_clear();
@@ -292,7 +292,7 @@ pub(crate) fn open_chain(
     let options = StorageOptions {
         // A checkpoint drops older history: how much the node keeps is not known here.
         state_history: StateHistory::All,
-        access,
+        disk_access_mode: access,
         ..StorageOptions::default()
     };
     let bar = output::long_bar(0);
@@ -471,11 +471,11 @@ fn print(
             "file": file,
             "bytes": bytes,
             "height": contents.height,
-            "block_hash": contents.block,
+            "block_hash": contents.block_hash,
             "state_root": contents.state_root,
             "accounts": contents.accounts,
             "slots": contents.slots,
-            "epochs": contents.epoch_block_count,
+            "epochs": contents.epoch_start_block_count,
             "older_blocks": contents.older_block_count,
         });
         for (name, value) in more {
@@ -489,7 +489,10 @@ fn print(
     };
     let mut facts = vec![
         ("Snapshot", format!("{} {outcome}", file.display())),
-        ("Block", format!("{} {}", contents.height, contents.block)),
+        (
+            "Block",
+            format!("{} {}", contents.height, contents.block_hash),
+        ),
         ("State root", contents.state_root.to_string()),
         (
             "State",

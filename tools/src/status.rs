@@ -17,7 +17,8 @@ use axolotl_client::{
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
-    CheckLevel, NodeResourceUsage, NodeState, NodeStatus, Notice, Role, SpareStatus, StatusResponse,
+    NodeResourceUsage, NodeState, NodeStatus, Notice, Role, SpareStatus, StatusCheckStrictness,
+    StatusResponse,
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::Sources;
@@ -82,9 +83,9 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let mut faults = Vec::new();
     if args.check {
         let check = if args.strict {
-            CheckLevel::Strict
+            StatusCheckStrictness::Strict
         } else {
-            CheckLevel::Check
+            StatusCheckStrictness::Check
         };
         faults = readiness::faults(
             &registry::read_status(value.clone())?,
@@ -181,7 +182,7 @@ pub(crate) fn render(
         text.push_str(line.trim_end());
         text.push('\n');
     };
-    if let Some(halt) = &status.readiness.halted {
+    if let Some(halt) = &status.healing_readiness.chain_halt {
         line(
             &mut text,
             &Colour::Red.paint(&format!("No new blocks: {halt}"), colours),
@@ -236,8 +237,12 @@ pub(crate) fn render(
         };
         line(&mut text, &colour.paint(&spares, colours));
     }
-    if let Some(active) = status.replicas.iter().find(|replica| replica.active) {
-        let (url, standbys) = (&active.url, status.replicas.len() - 1);
+    if let Some(active) = status
+        .registry_replicas
+        .iter()
+        .find(|replica| replica.active)
+    {
+        let (url, standbys) = (&active.url, status.registry_replicas.len() - 1);
         line(
             &mut text,
             &format!("active registry: {url}; standbys: {standbys}"),
@@ -302,8 +307,8 @@ pub(crate) fn render(
         line(&mut text, &format!("Recovery: {words}"));
         if let Some(advice) = &recovery.advice {
             match status
-                .readiness
-                .halted
+                .healing_readiness
+                .chain_halt
                 .as_ref()
                 .and_then(|halt| halt.advice.as_ref())
             {
@@ -336,18 +341,19 @@ pub(crate) fn render(
             &format!("Last backup: {age}, {kind}up to block {}", summary.height),
         );
     }
-    if let Some(archive) = &status.archive {
-        let verified = archive
-            .verified
-            .as_ref()
-            .map_or("not verified yet".to_owned(), |block| {
-                format!(
-                    "verified {}, up to block {}",
-                    seen(&block.time, now),
-                    block.height
-                )
-            });
-        let progress = match archive.height {
+    if let Some(archive) = &status.backup_archive {
+        let verified =
+            archive
+                .last_verified_block
+                .as_ref()
+                .map_or("not verified yet".to_owned(), |block| {
+                    format!(
+                        "verified {}, up to block {}",
+                        seen(&block.verification_started_at, now),
+                        block.height
+                    )
+                });
+        let progress = match archive.newest_restorable_height {
             Some(height) => format!(
                 "up to block {height}, {} s behind; {verified}",
                 archive.lag_seconds
@@ -358,7 +364,7 @@ pub(crate) fn render(
         let healthy = status.nodes.values().filter(|node| node.is_healthy);
         let held = healthy.map(|node| node.oldest_block).min();
         if let Some((archived, held)) = archive.oldest_block.zip(held)
-            && archived > held.max(status.origin.first_block())
+            && archived > held.max(status.genesis_height.first_block())
         {
             line(
                 &mut text,
@@ -370,23 +376,26 @@ pub(crate) fn render(
         line(&mut text, &format!("Next fork: {next}"));
     }
     if let Some(params) = &status.params {
-        if let Some(next) = &params.next {
+        if let Some(next) = &params.scheduled_params {
             let values = next.params.changes_from(&params.in_force);
             line(
                 &mut text,
-                &format!("Parameters from height {}: {values}", next.height),
+                &format!(
+                    "Parameters from height {}: {values}",
+                    next.activation_height
+                ),
             );
         }
         // A registry of an earlier release lists no proposals.
         if let Some(pending) = params
-            .pending
+            .pending_record
             .as_ref()
-            .filter(|_| status.proposals.is_empty())
+            .filter(|_| status.governance_proposals.is_empty())
         {
             line(&mut text, &format!("Parameter change: {pending}"));
         }
     }
-    for words in proposals::lines(&status.proposals) {
+    for words in proposals::lines(&status.governance_proposals) {
         line(&mut text, &words);
     }
     for words in disks(status) {
@@ -408,14 +417,14 @@ pub(crate) fn render(
     let rows: Vec<[Cell; 9]> = nodes.iter().map(|node| row(node, now)).collect();
     text.push_str(&table::render(HEADINGS, &rows, colours));
     for node in nodes {
-        if let Some(symptom) = &node.symptom {
-            let words = format!("{}: {}: {}", node.id, symptom.code, symptom.text);
+        if let Some(symptom) = &node.voting_fault {
+            let words = format!("{}: {}: {}", node.id, symptom.code, symptom.description);
             line(&mut text, &Colour::Red.paint(&words, colours));
         }
-        if let Some(step) = &node.catching_up {
+        if let Some(step) = &node.catch_up_progress {
             line(&mut text, &format!("{} {step}", node.id));
         }
-        if let Some(faults) = &node.proposal_faults {
+        if let Some(faults) = &node.block_proposal_faults {
             let words = format!("{}: {faults}", node.id);
             line(&mut text, &Colour::Yellow.paint(&words, colours));
         }
@@ -423,7 +432,7 @@ pub(crate) fn render(
             line(&mut text, &format!("{}: {detail}", node.id));
         }
     }
-    for kept in &status.kept_data {
+    for kept in &status.removed_nodes_kept_data {
         let held = kept.retention_reason.as_ref();
         let held = held.map(|why| format!("; {why}")).unwrap_or_default();
         let words = format!(
@@ -447,7 +456,7 @@ pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice>
 /// Returns a line about the disk that is full first, and one about the full copies, where there are any.
 fn disks(status: &StatusResponse) -> impl Iterator<Item = String> {
     let nodes = in_order(status);
-    let approved = nodes.iter().filter(|node| node.approved);
+    let approved = nodes.iter().filter(|node| node.is_approved_for_seat);
     let first = approved
         .filter_map(|node| Some((node.disk_full_in_s?, &node.id)))
         .min();
@@ -498,7 +507,7 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
         let text = |show: fn(&NodeResourceUsage) -> String| {
             plain(found.as_ref().map_or_else(|| UNKNOWN.to_owned(), show))
         };
-        let finality = found.and_then(|found| found.finality);
+        let finality = found.and_then(|found| found.finality_latency);
         let reads = found.and_then(|found| found.read_load);
         let time = |ms: Option<u32>| plain(ms.map_or(UNKNOWN.to_owned(), |ms| format!("{ms} ms")));
         [
@@ -510,7 +519,9 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
             plain(node.disk_full_in_s.map_or(UNKNOWN.to_owned(), time_left)),
             time(finality.map(|finality| finality.p50_ms)),
             time(finality.map(|finality| finality.p99_ms)),
-            plain(reads.map_or(UNKNOWN.to_owned(), |reads| reads.per_second.to_string())),
+            plain(reads.map_or(UNKNOWN.to_owned(), |reads| {
+                reads.calls_per_second.to_string()
+            })),
             time(reads.map(|reads| reads.p99_ms)),
         ]
     };
@@ -528,8 +539,8 @@ pub(super) fn too_few(status: &StatusResponse) -> String {
     let validators: Vec<_> = all.filter(|node| node.role == Role::Validator).collect();
     let healthy = validators
         .iter()
-        .filter(|node| node.state == NodeState::Healthy && node.symptom.is_none());
-    if healthy.clone().count() >= status.quorum && status.readiness.halted.is_some() {
+        .filter(|node| node.state == NodeState::Healthy && node.voting_fault.is_none());
+    if healthy.clone().count() >= status.quorum && status.healing_readiness.chain_halt.is_some() {
         return "enough validators run, but no blocks are finalised".to_owned();
     }
     format!(
@@ -547,7 +558,7 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
     };
     let runs_as = match &node.runtime {
         Some(runtime) => runtime.to_string(),
-        None if node.managed => "does not run".to_owned(),
+        None if node.is_managed_by_registry => "does not run".to_owned(),
         None => "external".to_owned(),
     };
     [
@@ -575,7 +586,7 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
 
 /// Returns the state, or the fault of a node that reports in time.
 pub(super) fn state_cell(node: &NodeStatus) -> Cell {
-    match &node.symptom {
+    match &node.voting_fault {
         Some(symptom) if node.state == NodeState::Healthy => {
             (symptom.code.to_string(), Colour::Red)
         }
@@ -704,8 +715,11 @@ node10  -      -       -          -      -        -             -       -       
         ] {
             let mut status = status();
             for (node, seconds) in status.nodes.values_mut().zip([seconds, 2 * seconds]) {
-                (node.disk_full_in_s, node.keeps_every_block, node.approved) =
-                    (Some(seconds), true, true);
+                (
+                    node.disk_full_in_s,
+                    node.keeps_every_block,
+                    node.is_approved_for_seat,
+                ) = (Some(seconds), true, true);
             }
             let first = status.nodes.keys().next().unwrap();
             let text = render(&status, None, now(), false);
@@ -740,7 +754,7 @@ node10  -      -       -          -      -        -             -       -       
         let mut status = status();
         let held = Notice::new("open_recovery", "a lost quorum is being recovered");
         for (number, held_by) in [(3, None), (5, Some(held))] {
-            status.kept_data.push(RemovedNodeDataStatus {
+            status.removed_nodes_kept_data.push(RemovedNodeDataStatus {
                 node: NodeId::numbered(number),
                 retained_until: "2026-01-02T00:00:00Z".to_owned(),
                 retention_reason: held_by,
@@ -788,7 +802,7 @@ node10  -      -       -          -      -        -             -       -       
             let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
             status.maintenance = serde_json::from_value(shown).unwrap();
             status.consensus_possible = has_quorum;
-            let found = [CheckLevel::Check, CheckLevel::Strict]
+            let found = [StatusCheckStrictness::Check, StatusCheckStrictness::Strict]
                 .map(|check| readiness::faults(&status, None, check).len());
             assert_eq!(found, faults, "{phase} {nodes}");
             assert!(render(&status, None, now(), false).contains("\nMaintenance: zone a "));
@@ -805,9 +819,12 @@ node10  -      -       -          -      -        -             -       -       
         ] {
             let mut status = status();
             (status.target_nodes, status.warnings) = (2, vec![Notice::new(code, "text")]);
-            assert_eq!(readiness::faults(&status, None, CheckLevel::Check), []);
             assert_eq!(
-                readiness::faults(&status, None, CheckLevel::Strict),
+                readiness::faults(&status, None, StatusCheckStrictness::Check),
+                []
+            );
+            assert_eq!(
+                readiness::faults(&status, None, StatusCheckStrictness::Strict),
                 status.warnings
             );
         }

@@ -26,8 +26,8 @@ async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::R
         threshold: 2,
     })?;
     let mut appointment = Appointment {
-        generation: 1,
-        key: successor.public(),
+        authority_generation: 1,
+        authority_key: successor.public(),
         approvals: Vec::new(),
     };
     let (chain, decision) = (solo.document()?.chain(), appointment.decision());
@@ -130,7 +130,7 @@ async fn a_hostile_registry_holds_no_validator_and_proves_no_frontier() -> anyho
         epoch: Epoch(epoch),
         height: Height(1_000_000),
         round: Round(0),
-        block: Hash([6; 32]),
+        block_hash: Hash([6; 32]),
         signatures: vec![(solo.public_key(), hostile.sign(b"a precommit"))],
     };
     let proofs = FrontierProofs {

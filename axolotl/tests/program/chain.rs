@@ -242,7 +242,7 @@ impl Solo {
             epoch,
             height,
             round: Round(0),
-            block: hash,
+            block_hash: hash,
             signatures: vec![(self.key.public(), self.key.sign(&bytes))],
         };
         chain.append(built, certificate)?;

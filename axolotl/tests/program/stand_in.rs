@@ -11,7 +11,7 @@ use axolotl_common::{
     genesis::{DEV_CHAIN_ID, dev_genesis},
     registry_api::{
         ControlAnswer, DiscoverResponse, DiscoveredNode, HealthResponse, Heartbeat, NodeState,
-        Problem, RegisterRequest, RegisterResponse, Role, SignedDirective, SignedStopOrHoldOrder,
+        Problem, RegisterRequest, RegisterResponse, Role, SignedDirective, SignedStopOrNoVoteOrder,
         hold_sign_bytes, problem, refusal_sign_bytes,
     },
     signed_request::{RequestSignature, RequestSignatureError},
@@ -122,13 +122,13 @@ impl Drop for Registry {
 
 fn refusal(status: StatusCode, kind: &str, detail: String) -> Response {
     let body = Problem {
-        kind: kind.to_owned(),
+        type_uri: kind.to_owned(),
         title: String::new(),
         status: status.as_u16(),
         code: String::new(),
         data: None,
         detail,
-        proof: None,
+        signed_stop_order: None,
     };
     (status, Json(body)).into_response()
 }
@@ -186,23 +186,23 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
     };
     if let Some(authority) = &mind.other_process {
         let key = &signature.key;
-        let proof = SignedStopOrHoldOrder {
-            signature: authority.sign(&refusal_sign_bytes(DEV_CHAIN_ID, key, &request.process)),
+        let proof = SignedStopOrNoVoteOrder {
+            signature: authority.sign(&refusal_sign_bytes(DEV_CHAIN_ID, key, &request.process_id)),
             appointment: None,
         };
         let body = Problem {
-            kind: problem::OTHER_PROCESS.to_owned(),
+            type_uri: problem::OTHER_PROCESS.to_owned(),
             title: String::new(),
             status: StatusCode::CONFLICT.as_u16(),
             code: "runs_twice".to_owned(),
             data: None,
             detail: "the node is alive in another process".to_owned(),
-            proof: Some(Box::new(proof)),
+            signed_stop_order: Some(Box::new(proof)),
         };
         return (StatusCode::CONFLICT, Json(body)).into_response();
     }
     mind.registered += 1;
-    mind.addresses = request.addresses.clone();
+    mind.addresses = request.p2p_addresses.clone();
     let node_id = NodeId::numbered(1);
     let member = Member {
         node_id: node_id.clone(),
@@ -221,24 +221,24 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
         }
     };
     Json(RegisterResponse {
-        proofs: mind.proofs.clone(),
+        frontier_proofs: mind.proofs.clone(),
         order_not_to_vote: mind.holder.as_ref().map(|holder| {
-            Box::new(SignedStopOrHoldOrder {
+            Box::new(SignedStopOrNoVoteOrder {
                 signature: holder.sign(&hold_sign_bytes(
                     DEV_CHAIN_ID,
                     &signature.key,
-                    &request.process,
+                    &request.process_id,
                 )),
                 appointment: None,
             })
         }),
-        certificate: None,
-        is_registry_reading_archive: false,
+        highest_certificate: None,
+        is_registry_reading_backup: false,
         node_id,
         role: request.role,
         genesis: Some(genesis),
         genesis_hash: None,
-        registrations_missing: 0,
+        nodes_missing_for_genesis: 0,
         message: "welcome".to_owned(),
         authority_key: KeyPair::from_seed(&[9; 32]).public(),
         heartbeat_interval_ms: 100,

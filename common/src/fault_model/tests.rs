@@ -1,7 +1,8 @@
 use super::*;
 
 #[test]
-fn any_group_large_enough_to_recover_shares_an_honest_validator_with_any_quorum_or_other_such_group() {
+fn any_group_large_enough_to_recover_shares_an_honest_validator_with_any_quorum_or_other_such_group()
+ {
     for rule in [QuorumRule::Byzantine, QuorumRule::Majority] {
         for n in 1..=128 {
             let (q, f) = (rule.quorum(n), rule.byzantine_faults(n));

@@ -5,7 +5,7 @@ fn at(timeline: Option<u64>, epoch: u64, height: u64, hash: u8) -> Frontier {
         timeline: timeline.map(Epoch),
         epoch: Epoch(epoch),
         height: Height(height),
-        hash: (hash > 0).then_some(Hash([hash; 32])),
+        block_hash: (hash > 0).then_some(Hash([hash; 32])),
     }
 }
 

@@ -18,7 +18,8 @@ const MAX_TEXT_BYTES: usize = 4 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisExcerpt {
     /// The state of SHA-256 before `text`.
-    prefix: HashedPrefix,
+    #[serde(rename = "prefix")]
+    hash_state_through_alloc: HashedPrefix,
     /// The rest of the document. It starts with the comma before a field, or with the opening brace
     /// if no field precedes it.
     #[serde(rename = "text")]
@@ -42,7 +43,7 @@ impl GenesisExcerpt {
 
         let excerpt = match accounts {
             Some(accounts) if accounts.length() > 0 => Self {
-                prefix: accounts.clone(),
+                hash_state_through_alloc: accounts.clone(),
                 text_after_alloc: text,
             },
             _ => Self::from_last_bytes(document, text.len())?,
@@ -59,14 +60,15 @@ impl GenesisExcerpt {
         let mut hasher = TextHasher::default();
         hasher.update(prefix.as_bytes());
         Some(Self {
-            prefix: hasher.hashed_prefix(),
+            hash_state_through_alloc: hasher.hashed_prefix(),
             text_after_alloc: text.to_owned(),
         })
     }
 
     /// Computes the hash of the whole document; `None` if the prefix is malformed.
     pub fn hash(&self) -> Option<Hash> {
-        self.prefix.hash_with(self.text_after_alloc.as_bytes())
+        self.hash_state_through_alloc
+            .hash_with(self.text_after_alloc.as_bytes())
     }
 
     /// Returns the document without its accounts; `None` if the text is not the end of a genesis.

@@ -485,7 +485,7 @@ mod tests {
             let own = template(&own).unwrap();
             let chain = form(&own).unwrap();
             let found = &chain.axolotl().timing;
-            assert_eq!(found.batch_timeout_ms, batch_timeout, "{timing}");
+            assert_eq!(found.light_load_block_pause_ms, batch_timeout, "{timing}");
             assert_eq!(found.max_pause_ms(), pause, "{timing}");
             assert!(own.differences(&chain).is_empty(), "{timing}");
         }
@@ -515,7 +515,7 @@ mod tests {
         assert_eq!(formed.chain().id.0, DEV_CHAIN_ID);
         assert!(formed.axolotl().has_development_defaults);
         let timing = ConsensusTiming {
-            exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
+            seal_veto_after_exits_ms: Some(DEFAULT_EXIT_VETO_MS),
             ..ConsensusTiming::default()
         };
         assert_eq!(formed.axolotl().timing, timing);

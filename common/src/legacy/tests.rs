@@ -22,7 +22,11 @@ fn signed() -> SignedRecord {
 #[test]
 fn records_and_proofs_decode_from_the_legacy_and_the_current_encoding() {
     let signed = signed();
-    let legacy = borsh::to_vec(&(&signed.record, signed.signature, &signed.acknowledgements));
+    let legacy = borsh::to_vec(&(
+        &signed.record,
+        signed.signature,
+        &signed.draft_acknowledgements,
+    ));
     for bytes in [legacy.unwrap(), borsh::to_vec(&signed).unwrap()] {
         assert_eq!(decode_record(&bytes).unwrap(), signed);
         let proof = decode_proof(&[&[1], &bytes[..]].concat()).unwrap();
@@ -48,12 +52,17 @@ fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
         start_number: 1,
         id: StartId([0; 16]),
     };
-    let met = RegistryPromises::default()
+    let met = PromisesToRegistry::default()
         .accept_registry(&[start], false)
         .unwrap();
-    let promised = met.promise(&Ballot { start, attempt: 4 }).unwrap();
-    for promises in [RegistryPromises::default(), met, promised] {
-        let legacy = borsh::to_vec(&(promises.accepted_start, promises.promised_ballot));
+    let promised = met
+        .promise(&Ballot {
+            registry_start: start,
+            attempt: 4,
+        })
+        .unwrap();
+    for promises in [PromisesToRegistry::default(), met, promised] {
+        let legacy = borsh::to_vec(&(promises.accepted_registry_start, promises.promised_ballot));
         for bytes in [legacy.unwrap(), borsh::to_vec(&promises).unwrap()] {
             assert_eq!(decode_promises(&bytes).unwrap(), promises);
         }

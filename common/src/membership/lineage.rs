@@ -30,7 +30,7 @@ pub fn follow_records(
     let mut current_set = ValidatorSet::new(
         &chain,
         &genesis.first_epoch_record(),
-        genesis.axolotl().quorum,
+        genesis.axolotl().quorum_rule,
     );
     let mut sets = ValidatorSets::new();
 

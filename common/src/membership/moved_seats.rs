@@ -3,26 +3,26 @@
 
 /// Counts the seats that a planned record moves, as one validator sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MovedSeats {
+pub struct SeatChangeCounts {
     /// Nodes that gain a seat.
-    pub gained_count: usize,
+    pub joining_validators: usize,
     /// Nodes that lose their seat.
-    pub lost_count: usize,
+    pub leaving_validators: usize,
     /// Nodes that lose their seat and approve the record.
-    pub lost_with_approval: usize,
+    pub leaving_with_own_approval: usize,
     /// Nodes that lose their seat and may be replaced at once: they approve the record, or are
     /// silent, revoked, or the placeholder of a vacant seat.
-    pub lost_and_replaceable: usize,
+    pub leaving_without_change_delay: usize,
 }
 
-impl MovedSeats {
+impl SeatChangeCounts {
     /// Returns whether a validator votes for the change at once. It does if the change only swaps
     /// replaceable nodes for as many others, only removes nodes that approve, or moves no seat.
     pub const fn is_immediate(self) -> bool {
-        let is_swap =
-            self.gained_count == self.lost_count && self.lost_and_replaceable == self.lost_count;
-        let is_voluntary_exit =
-            self.gained_count == 0 && self.lost_with_approval == self.lost_count;
+        let is_swap = self.joining_validators == self.leaving_validators
+            && self.leaving_without_change_delay == self.leaving_validators;
+        let is_voluntary_exit = self.joining_validators == 0
+            && self.leaving_with_own_approval == self.leaving_validators;
         is_swap || is_voluntary_exit
     }
 }

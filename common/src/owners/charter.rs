@@ -44,11 +44,11 @@ pub struct OwnersCharter {
     pub barred_node_keys: Vec<PublicKey>,
     /// The epoch in which the shares last changed. Appointments identify the set of owners by it.
     #[serde(rename = "owners_since")]
-    pub owner_set_epoch: Epoch,
+    pub last_share_change_epoch: Epoch,
     /// The appointed authority that signed the last planned record or restart. It stays valid when
     /// the owners who appointed it change.
     #[serde(rename = "anchored", default, skip_serializing_if = "Option::is_none")]
-    pub anchored_authority: Option<Authority>,
+    pub authority_recorded_on_chain: Option<Authority>,
 }
 
 impl From<FaultModel> for OwnersCharter {
@@ -63,7 +63,7 @@ impl From<FaultModel> for OwnersCharter {
 impl OwnersCharter {
     /// Returns the generation of the anchored authority; 0 for that of the genesis.
     pub fn generation(&self) -> u64 {
-        self.anchored_authority
+        self.authority_recorded_on_chain
             .map_or(0, |authority| authority.generation)
     }
 }
@@ -75,14 +75,14 @@ pub(super) fn owner_controlled_terms(ownership: &Ownership) -> Option<(FaultMode
     Some((charter.fault_model, &charter.barred_node_keys))
 }
 
-/// Returns what [`OwnersCharter::owner_set_epoch`] must be in the record of `epoch`: the previous value if
+/// Returns what [`OwnersCharter::last_share_change_epoch`] must be in the record of `epoch`: the previous value if
 /// the shares are unchanged, and otherwise `epoch` itself.
 fn expected_owners_since(old: Option<&Ownership>, new: &Ownership, epoch: Epoch) -> Epoch {
     if let Some(old) = old
         && old.shares() == new.shares()
         && let Some(old_charter) = &old.charter
     {
-        old_charter.owner_set_epoch
+        old_charter.last_share_change_epoch
     } else {
         epoch
     }
@@ -100,8 +100,8 @@ pub fn complete_charter(
     };
     let owners_since = expected_owners_since(old, new, record.number);
     if let Some(charter) = &mut new.charter {
-        charter.owner_set_epoch = owners_since;
-        charter.anchored_authority = appointment.map(Appointment::authority);
+        charter.last_share_change_epoch = owners_since;
+        charter.authority_recorded_on_chain = appointment.map(Appointment::authority);
     }
 }
 
@@ -135,7 +135,7 @@ pub(super) fn check_charter(
         return Err(OwnerFault::Charter);
     }
 
-    if new_charter.owner_set_epoch != expected_owners_since(old, new, record.number) {
+    if new_charter.last_share_change_epoch != expected_owners_since(old, new, record.number) {
         return Err(OwnerFault::Charter);
     }
 

@@ -35,7 +35,7 @@ impl FoundingOwner {
                 .ok_or(OwnerFault::Unowned)?;
             seats.push(OwnedSeat {
                 owner: founder.name.clone(),
-                tenure: SeatEntitlement::Held,
+                entitlement: SeatEntitlement::Held,
             });
         }
 

@@ -17,9 +17,11 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endorsement {
     /// The owner key.
-    pub owner: PublicKey,
+    #[serde(rename = "owner")]
+    pub owner_key: PublicKey,
     /// Key of the node.
-    pub node: PublicKey,
+    #[serde(rename = "node")]
+    pub node_key: PublicKey,
     /// ID of the node's data directory.
     pub volume: VolumeId,
     /// The owner's signature over chain, node and volume.
@@ -37,8 +39,8 @@ impl Endorsement {
         let node_key = node.public_key;
         let volume = node.volume_id;
         Self {
-            owner: owner.public(),
-            node: node_key,
+            owner_key: owner.public(),
+            node_key,
             volume,
             signature: owner.sign(&Self::signed_bytes(chain, &node_key, &volume)),
         }
@@ -46,8 +48,8 @@ impl Endorsement {
 
     /// Returns whether the signature is the owner's, for this chain.
     pub fn verify(&self, chain: &ChainRef) -> bool {
-        let bytes = Self::signed_bytes(chain, &self.node, &self.volume);
-        self.owner.verify(&bytes, &self.signature)
+        let bytes = Self::signed_bytes(chain, &self.node_key, &self.volume);
+        self.owner_key.verify(&bytes, &self.signature)
     }
 }
 
@@ -66,9 +68,11 @@ impl Endorsement {
 )]
 pub struct Revocation {
     /// The owner key.
-    pub owner: PublicKey,
+    #[serde(rename = "owner")]
+    pub owner_key: PublicKey,
     /// Key of the node.
-    pub node: PublicKey,
+    #[serde(rename = "node")]
+    pub node_key: PublicKey,
     /// The owner's signature over chain and node.
     pub signature: Signature,
 }
@@ -82,15 +86,15 @@ impl Revocation {
     /// Revokes a node.
     pub fn new(chain: &ChainRef, node: PublicKey, owner: &KeyPair) -> Self {
         Self {
-            owner: owner.public(),
-            node,
+            owner_key: owner.public(),
+            node_key: node,
             signature: owner.sign(&Self::signed_bytes(chain, &node)),
         }
     }
 
     /// Returns whether the signature is the owner's, for this chain.
     pub fn verify(&self, chain: &ChainRef) -> bool {
-        let bytes = Self::signed_bytes(chain, &self.node);
-        self.owner.verify(&bytes, &self.signature)
+        let bytes = Self::signed_bytes(chain, &self.node_key);
+        self.owner_key.verify(&bytes, &self.signature)
     }
 }

@@ -165,7 +165,7 @@ fn check_seats(
 
         // No owner has to endorse the member in a vacant seat. So that member must be a
         // placeholder, with a key that nobody holds, or a real node could get in unendorsed.
-        if seat.tenure == SeatEntitlement::Vacant {
+        if seat.entitlement == SeatEntitlement::Vacant {
             let is_placeholder = was_vacant(old, member, seat)
                 || *member == placeholder(&record.predecessor_hash, position);
             if !is_placeholder {
@@ -207,7 +207,7 @@ fn is_entitled(
     member: &Member,
     seat: &OwnedSeat,
 ) -> bool {
-    let SeatEntitlement::Endorsed(signature) = seat.tenure else {
+    let SeatEntitlement::Endorsed(signature) = seat.entitlement else {
         return held_same_seat(old, member, seat);
     };
     let Some(owner) = new.owner(&seat.owner) else {
@@ -215,8 +215,8 @@ fn is_entitled(
     };
 
     let endorsement = Endorsement {
-        owner: owner.key,
-        node: member.public_key,
+        owner_key: owner.key,
+        node_key: member.public_key,
         volume: member.volume_id,
         signature,
     };
@@ -235,7 +235,7 @@ fn held_same_seat(old: &ValidatorSet, member: &Member, seat: &OwnedSeat) -> bool
 
     match old.seat(&member.public_key) {
         Some(old_seat) => {
-            old_seat.owner == seat.owner && old_seat.tenure != SeatEntitlement::Vacant
+            old_seat.owner == seat.owner && old_seat.entitlement != SeatEntitlement::Vacant
         }
         // The old epoch had no owners, so its members may be assigned to any of the first owners.
         None => true,
@@ -280,8 +280,8 @@ fn has_valid_revocations(chain: &ChainRef, old_owner: Option<&Owner>, owner: &Ow
         // Duplicates are refused, or anybody could fill the list by replaying one revocation.
         let is_duplicate = owner.node_revocations[..index]
             .iter()
-            .any(|earlier| earlier.node == added.node);
-        added.owner == owner.key && !is_duplicate && added.verify(chain)
+            .any(|earlier| earlier.node_key == added.node_key);
+        added.owner_key == owner.key && !is_duplicate && added.verify(chain)
     };
     owner
         .node_revocations
@@ -305,7 +305,7 @@ pub fn deciding_owners<'a>(
     };
 
     let is_newly_vacant = |(member, seat): (&Member, &OwnedSeat)| {
-        seat.tenure == SeatEntitlement::Vacant && !was_vacant(old, member, seat)
+        seat.entitlement == SeatEntitlement::Vacant && !was_vacant(old, member, seat)
     };
     let needs_approval = match record.kind {
         RecordKind::Recovery | RecordKind::Forced => false,

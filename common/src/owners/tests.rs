@@ -89,12 +89,12 @@ fn owned(record: &mut EpochRecord) -> &mut Ownership {
 fn seat(record: &mut EpochRecord, position: usize, node: u8, endorser: u8) {
     let endorsement = Endorsement::new(&CHAIN, &member(node), &owner_key(endorser));
     record.members[position] = member(node);
-    owned(record).seats[position].tenure = SeatEntitlement::Endorsed(endorsement.signature);
+    owned(record).seats[position].entitlement = SeatEntitlement::Endorsed(endorsement.signature);
 }
 
 fn vacate(record: &mut EpochRecord, position: usize) {
     record.members[position] = placeholder(&record.predecessor_hash, position);
-    owned(record).seats[position].tenure = SeatEntitlement::Vacant;
+    owned(record).seats[position].entitlement = SeatEntitlement::Vacant;
 }
 
 fn approvals(decision: &ApprovableDecision, owners: &[u8]) -> Vec<Approval> {
@@ -206,7 +206,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
         "it stays vacant"
     );
     let mut claimed = next(&record);
-    owned(&mut claimed).seats[3].tenure = SeatEntitlement::Held;
+    owned(&mut claimed).seats[3].entitlement = SeatEntitlement::Held;
     assert!(matches!(
         judged(&record, &claimed, &[]),
         Err(OwnerFault::NotEndorsed { .. })
@@ -214,7 +214,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
 
     let mut moved = next(&record);
     moved.members[1] = record.members[3].clone();
-    owned(&mut moved).seats[1].tenure = SeatEntitlement::Vacant;
+    owned(&mut moved).seats[1].entitlement = SeatEntitlement::Vacant;
     seat(&mut moved, 3, 5, 4);
     let found = judged(&record, &moved, &[4]);
     assert!(
@@ -339,11 +339,11 @@ fn a_chain_restart_needs_the_owners_to_approve_it_and_to_endorse_its_validators(
         let view = ChainView {
             chain: &CHAIN,
             authorities: &authorities(),
-            head: Height(head),
+            head_height: Height(head),
             head_hash: base.1,
             validators: &validators,
             previous_validators: None,
-            sets: &ValidatorSets::from([(Epoch(0), set(&genesis()))]),
+            recent_validator_sets: &ValidatorSets::from([(Epoch(0), set(&genesis()))]),
             block_hash_at: &|_| None,
         };
         match validate_record(&view, signed, None, &NoLedger) {
@@ -370,7 +370,8 @@ fn a_chain_restart_needs_the_owners_to_approve_it_and_to_endorse_its_validators(
 }
 
 #[test]
-fn a_forced_recovery_of_an_epoch_before_the_chain_had_owners_is_refused_without_stopping_the_node() {
+fn a_forced_recovery_of_an_epoch_before_the_chain_had_owners_is_refused_without_stopping_the_node()
+{
     let old = unowned();
     let mut first = next(&old);
     first.ownership = genesis().ownership;
@@ -378,11 +379,14 @@ fn a_forced_recovery_of_an_epoch_before_the_chain_had_owners_is_refused_without_
     let view = ChainView {
         chain: &CHAIN,
         authorities: &authorities(),
-        head: Height(8),
+        head_height: Height(8),
         head_hash: Hash([1; 32]),
         validators: &validators,
         previous_validators: None,
-        sets: &ValidatorSets::from([(Epoch(0), set(&old)), (Epoch(1), set(&first))]),
+        recent_validator_sets: &ValidatorSets::from([
+            (Epoch(0), set(&old)),
+            (Epoch(1), set(&first)),
+        ]),
         block_hash_at: &|_| None,
     };
     let mut record = restart_record(

@@ -220,14 +220,14 @@ pub struct GenesisOnlyParams {
     /// The timing of the genesis. Its block intervals are the initial ones, not the current ones.
     pub timing: ConsensusTiming,
     /// Limit on the bytes of logs in a block.
-    pub max_log_bytes: Option<u64>,
+    pub max_log_bytes_per_block: Option<u64>,
 }
 
 impl From<&GenesisDocument> for GenesisOnlyParams {
     fn from(genesis: &GenesisDocument) -> Self {
         Self {
             timing: genesis.axolotl().timing.clone(),
-            max_log_bytes: genesis.axolotl().max_log_bytes,
+            max_log_bytes_per_block: genesis.axolotl().max_log_bytes_per_block,
         }
     }
 }
@@ -244,7 +244,7 @@ impl GenesisOnlyParams {
         if let Some(administrators) = update.administrator_changes() {
             // Without `administrators`, the change comes from `permissions_administrator`. That
             // field serves only to switch permissions on, so it is refused if they are on already.
-            if before.requires_account_roles && update.administrators.is_none() {
+            if before.requires_account_roles && update.administrator_changes.is_none() {
                 return Err(ParamsFault::PermissionsOn);
             }
             administrators.check()?;
@@ -256,7 +256,7 @@ impl GenesisOnlyParams {
         self.check_storable(&after)?;
 
         // Administrators are not part of `ChainParams`, so replacing them changes no value there.
-        let is_unchanged = after == *before && update.administrators.is_none();
+        let is_unchanged = after == *before && update.administrator_changes.is_none();
         if is_unchanged {
             return Err(ParamsFault::Unchanged);
         }
@@ -306,18 +306,20 @@ impl GenesisOnlyParams {
         let limits = BlockLimits {
             gas_limit: params.gas_limit,
             max_block_bytes: params.max_block_bytes,
-            max_log_bytes: self.max_log_bytes,
+            max_log_bytes_per_block: self.max_log_bytes_per_block,
         };
         let Err(unstorable) = limits.check() else {
             return Ok(());
         };
 
-        let size = unstorable.largest_record;
+        let size = unstorable.max_stored_block_size;
         Err(ParamsFault::Unstorable {
             block_bytes: size.block_bytes,
-            log_bytes: size.log_bytes,
+            log_bytes: size.event_log_bytes,
             receipt_bytes: size.receipt_bytes,
-            other_bytes: size.epoch_record_bytes + size.proof_bytes + size.prefix_bytes,
+            other_bytes: size.epoch_record_bytes
+                + size.finality_proof_bytes
+                + size.record_prefix_bytes,
             gas_limit_max: unstorable.max_storable_gas_limit.unwrap_or_default(),
         })
     }
@@ -330,8 +332,8 @@ impl GenesisOnlyParams {
             warnings.push(ParamsWarning::SlowBlocks {
                 gas_limit: slow.gas_limit,
                 slowest_block_ms: slow.slowest_block_ms,
-                round_execution_ms: slow.round_execution_ms,
-                gas_limit_max: slow.gas_limit_max,
+                round_execution_ms: slow.execution_time_per_round_ms,
+                gas_limit_max: slow.max_gas_limit_for_timeouts,
             });
         }
 

@@ -32,10 +32,10 @@ enum EncodedParamsChange {
 impl EncodedParamsChange {
     /// Returns the oldest variant that can express a request.
     fn of_request(request: Box<ParamsRequest>) -> Self {
-        let multiple = request.values.max_base_fee_multiple;
-        let administrators = request.values.administrators.clone();
+        let multiple = request.new_values.max_base_fee_multiple;
+        let administrators = request.new_values.administrator_changes.clone();
 
-        if request.values.short_signatures {
+        if request.new_values.enables_short_form_signing {
             Self::SetWithShortSignatures(request, multiple, administrators)
         } else if let Some(administrators) = administrators {
             Self::SetWithAdministrators(request, multiple, administrators)
@@ -67,18 +67,18 @@ impl BorshDeserialize for ParamsChange {
             EncodedParamsChange::Withdraw => Self::Withdraw,
             EncodedParamsChange::Revoke => Self::Revoke,
             EncodedParamsChange::SetWithMultiple(mut request, multiple) => {
-                request.values.max_base_fee_multiple = Some(multiple);
+                request.new_values.max_base_fee_multiple = Some(multiple);
                 Self::Set(request)
             }
             EncodedParamsChange::SetWithAdministrators(mut request, multiple, administrators) => {
-                request.values.max_base_fee_multiple = multiple;
-                request.values.administrators = Some(administrators);
+                request.new_values.max_base_fee_multiple = multiple;
+                request.new_values.administrator_changes = Some(administrators);
                 Self::Set(request)
             }
             EncodedParamsChange::SetWithShortSignatures(mut request, multiple, administrators) => {
-                request.values.max_base_fee_multiple = multiple;
-                request.values.administrators = administrators;
-                request.values.short_signatures = true;
+                request.new_values.max_base_fee_multiple = multiple;
+                request.new_values.administrator_changes = administrators;
+                request.new_values.enables_short_form_signing = true;
                 Self::Set(request)
             }
         })

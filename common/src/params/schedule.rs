@@ -16,11 +16,12 @@ use crate::{ids::Height, short_form::SHORT_FORM_VERSION};
 #[serde(deny_unknown_fields)]
 pub struct ParamsRequest {
     /// The parameters to change, with their new values.
-    pub values: ParamsUpdate,
+    #[serde(rename = "values")]
+    pub new_values: ParamsUpdate,
     /// Height of the first block to which the values apply. By default, the block after the one
     /// that carries the record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub height: Option<Height>,
+    #[serde(rename = "height", default, skip_serializing_if = "Option::is_none")]
+    pub activation_height: Option<Height>,
 }
 
 /// What a record changes about the parameters of a chain.
@@ -50,9 +51,9 @@ impl ParamsChange {
 
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
     pub fn version(&self) -> u32 {
-        match self.request().map(|request| &request.values) {
-            Some(values) if values.short_signatures => SHORT_FORM_VERSION,
-            Some(values) if values.administrators.is_some() => 3,
+        match self.request().map(|request| &request.new_values) {
+            Some(values) if values.enables_short_form_signing => SHORT_FORM_VERSION,
+            Some(values) if values.administrator_changes.is_some() => 3,
             Some(values) if values.max_base_fee_multiple.is_some() => 2,
             _ => 1,
         }
@@ -63,7 +64,7 @@ impl ParamsChange {
         before.requires_account_roles
             && self
                 .request()
-                .is_some_and(|request| request.values.administrator_changes().is_some())
+                .is_some_and(|request| request.new_values.administrator_changes().is_some())
     }
 
     /// Returns whether the change sets or cancels values that need the approval of offline keys:
@@ -72,16 +73,16 @@ impl ParamsChange {
         *self == Self::Revoke
             || self
                 .request()
-                .is_some_and(|request| request.values.needs_approval())
+                .is_some_and(|request| request.new_values.needs_approval())
     }
 }
 
 impl fmt::Display for ParamsChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Set(request) => match request.height {
-                Some(height) => write!(f, "set {} at height {height}", request.values),
-                None => write!(f, "set {}", request.values),
+            Self::Set(request) => match request.activation_height {
+                Some(height) => write!(f, "set {} at height {height}", request.new_values),
+                None => write!(f, "set {}", request.new_values),
             },
             Self::Cancel | Self::Revoke => f.write_str("cancel the scheduled parameters"),
             Self::Withdraw => f.write_str("withdraw the previous proposal"),
@@ -93,7 +94,8 @@ impl fmt::Display for ParamsChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduledParams {
     /// Height of the first block to which the parameters apply.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub activation_height: Height,
     /// The parameters.
     pub params: ChainParams,
 }
@@ -104,15 +106,15 @@ pub struct ParamsSchedule {
     /// The parameters that apply below the height of `next`, or at every height if it is absent.
     pub in_force: ChainParams,
     /// The parameters that were scheduled last. Their height may already have been reached.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<ScheduledParams>,
+    #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_params: Option<ScheduledParams>,
 }
 
 impl From<ChainParams> for ParamsSchedule {
     fn from(in_force: ChainParams) -> Self {
         Self {
             in_force,
-            next: None,
+            scheduled_params: None,
         }
     }
 }
@@ -120,15 +122,16 @@ impl From<ChainParams> for ParamsSchedule {
 impl ParamsSchedule {
     /// Returns the parameters of the block at a height.
     pub fn at(&self, height: Height) -> ChainParams {
-        match self.next {
-            Some(next) if next.height <= height => next.params,
+        match self.scheduled_params {
+            Some(next) if next.activation_height <= height => next.params,
             _ => self.in_force,
         }
     }
 
     /// Returns the parameters that apply once the scheduled change, if any, has taken effect.
     pub fn newest(&self) -> ChainParams {
-        self.next.map_or(self.in_force, |next| next.params)
+        self.scheduled_params
+            .map_or(self.in_force, |next| next.params)
     }
 
     /// Returns the schedule as of a height: values scheduled at or below it move to `in_force`.
@@ -136,7 +139,9 @@ impl ParamsSchedule {
     pub fn as_of(&self, height: Height) -> Self {
         Self {
             in_force: self.at(height),
-            next: self.next.filter(|next| next.height > height),
+            scheduled_params: self
+                .scheduled_params
+                .filter(|next| next.activation_height > height),
         }
     }
 
@@ -170,30 +175,30 @@ impl ParamsSchedule {
         match change {
             ParamsChange::Set(request) => {
                 // Only one change can be scheduled at a time, and only for a future block.
-                if let Some(pending) = current.next {
-                    return Err(ParamsFault::Scheduled(pending.height));
+                if let Some(pending) = current.scheduled_params {
+                    return Err(ParamsFault::Scheduled(pending.activation_height));
                 }
-                if let Some(first_height) = request.height
+                if let Some(first_height) = request.activation_height
                     && first_height <= height
                 {
                     return Err(ParamsFault::Passed(first_height));
                 }
 
-                fixed.check(&current.in_force, &request.values)?;
+                fixed.check(&current.in_force, &request.new_values)?;
 
-                let names_height = request.height.is_some();
+                let names_height = request.activation_height.is_some();
                 if names_height && change.replaces_administrators(&current.in_force) {
                     return Err(ParamsFault::AdministratorsLater);
                 }
                 // The switch to short signatures may not be scheduled for a later height. It could
                 // then be cancelled, and a restarted registry would not know whether to sign a
                 // whole message or its short form.
-                if names_height && request.values.short_signatures {
+                if names_height && request.new_values.enables_short_form_signing {
                     return Err(ParamsFault::ShortSignaturesLater);
                 }
             }
             ParamsChange::Cancel | ParamsChange::Revoke => {
-                if current.next.is_none() {
+                if current.scheduled_params.is_none() {
                     return Err(ParamsFault::NothingScheduled);
                 }
                 // `Cancel` and `Revoke` both drop the scheduled change, but only `Revoke` needs
@@ -217,9 +222,9 @@ impl ParamsSchedule {
         match change {
             ParamsChange::Set(request) => Self {
                 in_force: self.newest(),
-                next: Some(ScheduledParams {
-                    height: request.height.unwrap_or(height.next()),
-                    params: self.newest().updated(&request.values),
+                scheduled_params: Some(ScheduledParams {
+                    activation_height: request.activation_height.unwrap_or(height.next()),
+                    params: self.newest().updated(&request.new_values),
                 }),
             },
             ParamsChange::Cancel | ParamsChange::Revoke => self.in_force.into(),

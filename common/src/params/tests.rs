@@ -322,7 +322,7 @@ fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
 
     let (off, fixed) = (ParamsSchedule::default(), GenesisOnlyParams::default());
     let on = off.with_change(&change, Height(5), &fixed).unwrap();
-    assert!(on.at(Height(6)).short_signatures && on.newest().version() == 4);
+    assert!(on.at(Height(6)).authority_signs_short_form && on.newest().version() == 4);
     assert_eq!(
         on.with_change(&change, Height(6), &fixed),
         Err(ParamsFault::Unchanged)

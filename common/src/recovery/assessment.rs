@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{SealStatement, StatedLock};
+use super::{SealStatement, SealStatementLock};
 use crate::{
     crypto::PublicKey,
     ids::{Epoch, Hash, Height, Round},
@@ -51,22 +51,22 @@ pub fn safety_margin(survivors: usize, set: &ValidatorSet) -> i64 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryAssessment {
     /// Height of the highest final block in the statements.
-    pub head: Height,
+    pub head_height: Height,
     /// Hash of that block.
     pub head_hash: Hash,
     /// The epoch that votes on the height above the head.
-    pub governing_epoch: Epoch,
+    pub epoch_of_next_block: Epoch,
     /// The lock whose block is adopted at the height above the head, if there is one.
-    pub adopted_lock: Option<StatedLock>,
+    pub lock_on_adopted_block: Option<SealStatementLock>,
     /// The survivors that are locked on the adopted block, and can therefore provide it.
     pub adopted_block_holders: Vec<PublicKey>,
     /// Number of the planned record that the adopted block carries, if there is one.
-    pub carried_record_epoch: Option<Epoch>,
+    pub adopted_block_record_epoch: Option<Epoch>,
     /// Members of the governing epoch whose statements count.
     pub survivors: BTreeSet<PublicKey>,
     /// How many survivors may lie without making the recovery unsafe. If the adopted block carries
     /// a planned record, this is the smaller margin of the two epochs.
-    pub tolerated_liars: i64,
+    pub tolerated_lying_survivors: i64,
     /// Authors whose statements do not count, each with the reason.
     pub ignored_statement_authors: Vec<(PublicKey, &'static str)>,
 }
@@ -74,15 +74,16 @@ pub struct RecoveryAssessment {
 impl RecoveryAssessment {
     /// Returns the epoch that the recovery record must succeed.
     pub fn predecessor_epoch(&self) -> Epoch {
-        self.carried_record_epoch.unwrap_or(self.governing_epoch)
+        self.adopted_block_record_epoch
+            .unwrap_or(self.epoch_of_next_block)
     }
 
     /// Returns height and hash of the last block before the new epoch: the adopted block if there
     /// is one, and otherwise the head.
     pub fn base(&self) -> (Height, Hash) {
-        match &self.adopted_lock {
-            Some(lock) => (self.head.next(), lock.block()),
-            None => (self.head, self.head_hash),
+        match &self.lock_on_adopted_block {
+            Some(lock) => (self.head_height.next(), lock.block()),
+            None => (self.head_height, self.head_hash),
         }
     }
 }
@@ -153,14 +154,14 @@ fn is_stale(statement: &SealStatement, all_statements: &[&SealStatement]) -> boo
         .map(|signed| &signed.vote)
         .filter(|vote| vote.validator == statement.author)
         // An intact consensus log may lack the votes of heights that are already final.
-        .filter(|vote| vote.height > statement.head)
+        .filter(|vote| vote.height > statement.head_height)
         // Skip votes of epochs before the author's governing epoch, which votes on its next block.
         // An honest author forgets those at a restart. That is harmless: they can finalise nothing,
         // and a recovery never uses their locks. Skipping them hides no rollback. Peers report the
         // author's highest vote, so they report one of the governing or a later epoch if they saw
         // any. And an author that was rolled back into an older epoch states that epoch as
         // governing, so its votes in that epoch are not skipped.
-        .filter(|vote| vote.epoch >= statement.governing_epoch)
+        .filter(|vote| vote.epoch >= statement.epoch_of_next_block)
         .any(|vote| Some(vote.position()) > last_reported)
 }
 
@@ -217,7 +218,7 @@ fn assess(
     }
 
     let highest = statement_with_highest_head(&trusted_statements)?;
-    let governing_epoch = highest.governing_epoch;
+    let governing_epoch = highest.epoch_of_next_block;
     let governing_set = sets
         .get(&governing_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(governing_epoch))?;
@@ -230,12 +231,12 @@ fn assess(
 
     // The lost validators may have finalised one more block. If so, a survivor is locked on it. So
     // the recovery adopts (makes final) the block that was locked in the highest round.
-    let locks: Vec<(&PublicKey, &StatedLock)> = trusted_statements
+    let locks: Vec<(&PublicKey, &SealStatementLock)> = trusted_statements
         .iter()
         .filter(|statement| survivors.contains(&statement.author))
         .filter_map(|statement| Some((&statement.author, statement.lock.as_ref()?)))
         .filter(|(_, lock)| {
-            lock.proof_of_lock.height == highest.head.next()
+            lock.proof_of_lock.height == highest.head_height.next()
                 && lock.proof_of_lock.epoch == governing_epoch
         })
         .collect();
@@ -250,7 +251,7 @@ fn assess(
     // validators may already have voted above the block. So enough of them must have sealed
     // (promised to stop voting) as well.
     let mut margin = safety_margin(survivors.len(), governing_set);
-    let planned_epoch = adopted_lock.and_then(|lock| lock.carried_record_epoch);
+    let planned_epoch = adopted_lock.and_then(|lock| lock.locked_block_record_epoch);
     if let Some(epoch) = planned_epoch {
         let planned_set = sets
             .get(&epoch)
@@ -261,14 +262,14 @@ fn assess(
     }
 
     Ok(RecoveryAssessment {
-        head: highest.head,
+        head_height: highest.head_height,
         head_hash: highest.head_hash,
-        governing_epoch,
-        adopted_lock: adopted_lock.cloned(),
+        epoch_of_next_block: governing_epoch,
+        lock_on_adopted_block: adopted_lock.cloned(),
         adopted_block_holders: block_holders,
-        carried_record_epoch: planned_epoch,
+        adopted_block_record_epoch: planned_epoch,
         survivors,
-        tolerated_liars: margin,
+        tolerated_lying_survivors: margin,
         ignored_statement_authors: ignored_authors,
     })
 }
@@ -281,18 +282,19 @@ fn statement_with_highest_head<'a>(
     let highest = statements
         .iter()
         .copied()
-        .max_by_key(|statement| statement.head)
+        .max_by_key(|statement| statement.head_height)
         .ok_or(RecoveryObstacle::NoStatements)?;
 
     let contradicting = statements
         .iter()
-        .filter(|other| other.head == highest.head)
+        .filter(|other| other.head_height == highest.head_height)
         .find(|other| {
-            other.head_hash != highest.head_hash || other.governing_epoch != highest.governing_epoch
+            other.head_hash != highest.head_hash
+                || other.epoch_of_next_block != highest.epoch_of_next_block
         });
     if let Some(other) = contradicting {
         return Err(RecoveryObstacle::ConflictingHeads {
-            height: highest.head,
+            height: highest.head_height,
             blocks: (highest.head_hash, other.head_hash),
         });
     }
@@ -334,8 +336,8 @@ fn require_survivors(
 /// Returns the lock of the highest round, if there is any lock. All locks of that round must be on
 /// the same block.
 fn lock_of_highest_round<'a>(
-    locks: &[(&PublicKey, &'a StatedLock)],
-) -> Result<Option<&'a StatedLock>, RecoveryObstacle> {
+    locks: &[(&PublicKey, &'a SealStatementLock)],
+) -> Result<Option<&'a SealStatementLock>, RecoveryObstacle> {
     let all_locks = || locks.iter().map(|(_, lock)| *lock);
     let Some(highest) = all_locks().max_by_key(|lock| lock.round()) else {
         return Ok(None);

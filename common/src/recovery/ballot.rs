@@ -76,13 +76,14 @@ pub struct RegistryStart {
 )]
 pub struct Ballot {
     /// The start of the registry that opened the ballot.
-    pub start: RegistryStart,
+    #[serde(rename = "start")]
+    pub registry_start: RegistryStart,
     /// Number of the attempt within that start, from 1.
     pub attempt: u64,
 }
 
 impl fmt::Display for Ballot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.start.start_number, self.attempt)
+        write!(f, "{}.{}", self.registry_start.start_number, self.attempt)
     }
 }

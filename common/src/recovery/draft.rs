@@ -38,7 +38,7 @@ pub struct EpochHandover {
     pub base_block_hash: Hash,
     /// Whether the base block was only locked before, and becomes final through this record.
     #[serde(rename = "adopted")]
-    pub is_base_adopted: bool,
+    pub finalizes_locked_base_block: bool,
 }
 
 /// Returns an upper bound on the longest message that the authority signs in a recovery of `n`
@@ -228,7 +228,7 @@ pub fn check_draft(
 
     let draft_base = (draft.base_height, handover.base_block_hash);
     if draft_base != assessment.base()
-        || handover.is_base_adopted != assessment.adopted_lock.is_some()
+        || handover.finalizes_locked_base_block != assessment.lock_on_adopted_block.is_some()
     {
         return Err(Contradiction("its base does not match its statements"));
     }
@@ -289,9 +289,12 @@ pub fn check_acknowledgements(
 
     // All acknowledgements must name the same ballot, the number of a recovery attempt. It may be
     // higher than the draft's, because a later attempt can complete an earlier attempt's draft.
-    let common_ballot = signed.acknowledgements.first().map(|first| first.ballot);
+    let common_ballot = signed
+        .draft_acknowledgements
+        .first()
+        .map(|first| first.ballot);
     let mut signers = BTreeSet::new();
-    for acknowledgement in &signed.acknowledgements {
+    for acknowledgement in &signed.draft_acknowledgements {
         let ballot = acknowledgement.ballot;
         if Some(ballot) != common_ballot || ballot < handover.ballot {
             return Err(AcknowledgementFault::MixedBallots.into());
@@ -332,7 +335,7 @@ pub fn voters_of_adopted_block<'a>(
     record: &EpochRecord,
 ) -> Option<&'a ValidatorSet> {
     let handover = record.handover.as_deref()?;
-    if !handover.is_base_adopted {
+    if !handover.finalizes_locked_base_block {
         return None;
     }
 
@@ -341,7 +344,7 @@ pub fn voters_of_adopted_block<'a>(
         .iter()
         .filter_map(|signed| signed.statement.lock.as_ref())
         .find(|lock| {
-            lock.block() == handover.base_block_hash && lock.carried_record_epoch.is_some()
+            lock.block() == handover.base_block_hash && lock.locked_block_record_epoch.is_some()
         })?;
 
     // The statements may not have been verified yet, so the lock's epoch could be invented. Trust
@@ -360,7 +363,7 @@ pub fn count_acknowledgements(
     let draft_hash = signed.record.hash(chain);
     let first_acknowledgements = set.members().iter().filter_map(|member| {
         signed
-            .acknowledgements
+            .draft_acknowledgements
             .iter()
             .find(|acknowledgement| acknowledgement.member == member.public_key)
     });

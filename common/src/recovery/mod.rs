@@ -4,7 +4,7 @@
 //!
 //! 1. The surviving validators *seal*: they durably promise not to vote again in the epoch. Each
 //!    then signs a [`SealStatement`] of its last block and its lock. A node refuses to seal while the
-//!    chain may be alive ([`SealVetoReason`]), and obeys no outdated registry or ballot ([`RegistryPromises`]).
+//!    chain may be alive ([`SealVetoReason`]), and obeys no outdated registry or ballot ([`PromisesToRegistry`]).
 //! 2. The statements determine the *base*, the last block of the old epoch
 //!    ([`RecoveryAssessment`]). The base is the highest final block that they report, or a locked
 //!    block directly above that. The recovery *adopts* such a locked block, which makes it final.
@@ -44,12 +44,12 @@ pub use draft::{
     check_acknowledgements, check_draft, check_governing_acknowledgements, count_acknowledgements,
     is_staged_draft_binding, max_recovery_message_bytes, voters_of_adopted_block,
 };
-pub use promises::{PromiseRefusal, RegistryPromises};
+pub use promises::{PromiseRefusal, PromisesToRegistry};
 pub use restart::{
     ChainRestartFault, RESTART_EPOCH_STEP, check_restart, find_reused_validator, restart_record,
 };
 pub use statement::{
-    SealStatement, SealStatementError, SignedSealNote, SignedSealStatement, StatedLock,
+    SealStatement, SealStatementError, SealStatementLock, SignedSealNote, SignedSealStatement,
 };
 pub use validation::{
     AdoptedBlockExecution, AdoptedBlockFault, ChainView, DraftSignatureChecks,

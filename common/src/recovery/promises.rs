@@ -12,7 +12,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, max_counter_before_generation};
 use crate::{
     ids::Epoch,
-    mandate::{AuthorityMandate, UnanchoredAppointment, read_tail, write_tail},
+    mandate::{AppointmentNotYetOnChain, LastObeyedAuthority, read_tail, write_tail},
     membership::ValidatorSet,
     mutant,
 };
@@ -86,20 +86,20 @@ fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
 
 /// The registry start and the ballot that a node has promised to obey.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct RegistryPromises {
+pub struct PromisesToRegistry {
     /// The latest registry start that the node has accepted.
-    pub accepted_start: Option<RegistryStart>,
+    pub accepted_registry_start: Option<RegistryStart>,
     /// Generation of the authority under which the node accepted that start.
     pub authority_generation: u64,
     /// The highest ballot that the node has answered.
     pub promised_ballot: Option<Ballot>,
     /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
-    /// the earlier values of `accepted_start` and `generation`, which are restored if it lapses.
+    /// the earlier values of `accepted_registry_start` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
-    pub provisional_appointment: Option<(UnanchoredAppointment, (Option<RegistryStart>, u64))>,
+    pub provisional_appointment: Option<(AppointmentNotYetOnChain, (Option<RegistryStart>, u64))>,
 }
 
-impl RegistryPromises {
+impl PromisesToRegistry {
     /// Returns the promises after accepting a registry, on a chain whose authority never changes.
     /// `starts` lists all starts in the registry's store, with the current one last.
     ///
@@ -110,12 +110,14 @@ impl RegistryPromises {
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let last_counter = self.accepted_start.map_or(0, |start| start.start_number);
+        let last_counter = self
+            .accepted_registry_start
+            .map_or(0, |start| start.start_number);
         self.accept_current_start(last_counter, starts, take_over)
     }
 
     /// Returns the promises that still bind the node, without those made under an appointment that
-    /// [has lapsed](UnanchoredAppointment::has_lapsed). Seals and staged drafts never lapse.
+    /// [has lapsed](AppointmentNotYetOnChain::has_lapsed). Seals and staged drafts never lapse.
     #[must_use]
     pub fn still_binding(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
         let Some((appointment, (earlier_start, earlier_generation))) = self.provisional_appointment
@@ -125,7 +127,7 @@ impl RegistryPromises {
 
         if appointment.has_lapsed(validators, certified_epoch) {
             Self {
-                accepted_start: earlier_start,
+                accepted_registry_start: earlier_start,
                 authority_generation: earlier_generation,
                 ..Self::default()
             }
@@ -146,12 +148,12 @@ impl RegistryPromises {
     /// When the node must refuse the registry.
     pub fn accept_registry_with_offline_keys(
         self,
-        mandate: AuthorityMandate,
+        mandate: LastObeyedAuthority,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
         let is_same_store = self
-            .accepted_start
+            .accepted_registry_start
             .is_none_or(|start| starts.contains(&start));
         let replaces_store = take_over && !is_same_store;
         let is_newly_appointed = mandate.authority_generation > self.authority_generation;
@@ -169,7 +171,7 @@ impl RegistryPromises {
     /// When the node must refuse the registry.
     pub fn accept_registry_under_mandate(
         self,
-        mandate: AuthorityMandate,
+        mandate: LastObeyedAuthority,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
@@ -187,10 +189,10 @@ impl RegistryPromises {
         // that case, remember the last run and generation that the node accepted for good.
         let fallback = match self.provisional_appointment {
             Some((_, earlier_fallback)) => earlier_fallback,
-            None => (self.accepted_start, self.authority_generation),
+            None => (self.accepted_registry_start, self.authority_generation),
         };
         let provisional = mandate
-            .unanchored
+            .appointment_not_yet_on_chain
             .map(|appointment| (appointment, fallback));
 
         Ok(Self {
@@ -216,7 +218,7 @@ impl RegistryPromises {
         // A store lists every run of its registry. If the run that this node last accepted is
         // missing, the store is an old copy or another store altogether. The node obeys such a
         // registry only if the operator has ordered a takeover.
-        if let Some(accepted_start) = self.accepted_start
+        if let Some(accepted_start) = self.accepted_registry_start
             && !take_over
             && !starts.contains(&accepted_start)
         {
@@ -224,7 +226,7 @@ impl RegistryPromises {
         }
 
         Ok(Self {
-            accepted_start: Some(*current_start),
+            accepted_registry_start: Some(*current_start),
             ..self
         })
     }
@@ -235,14 +237,14 @@ impl RegistryPromises {
     /// # Errors
     /// When the ballot is of another start, too far ahead, or below the promised one.
     pub fn check(&self, ballot: &Ballot) -> Result<(), PromiseRefusal> {
-        if self.accepted_start != Some(ballot.start) {
+        if self.accepted_registry_start != Some(ballot.registry_start) {
             return Err(PromiseRefusal::OtherStart(*ballot));
         }
 
         // Each run of the registry counts its attempts from the beginning, so a ballot that was
         // promised to another run says nothing about how high this number may be.
         let last_attempt = match self.promised_ballot {
-            Some(promised) if promised.start == ballot.start => promised.attempt,
+            Some(promised) if promised.registry_start == ballot.registry_start => promised.attempt,
             _ => 0,
         };
         check_counter_step(ballot.attempt, last_attempt)?;
@@ -283,27 +285,31 @@ mod tests {
         }
     }
 
-    fn mandate(generation: u64) -> AuthorityMandate {
-        AuthorityMandate {
+    fn mandate(generation: u64) -> LastObeyedAuthority {
+        LastObeyedAuthority {
             authority_generation: generation,
-            unanchored: None,
+            appointment_not_yet_on_chain: None,
         }
     }
 
     fn ballot(start: RegistryStart, attempt: u64) -> Ballot {
-        Ballot { start, attempt }
+        Ballot {
+            registry_start: start,
+            attempt,
+        }
     }
 
     #[test]
-    fn a_node_obeys_a_registry_only_if_its_store_records_the_run_the_node_last_obeyed_or_on_a_takeover() {
+    fn a_node_obeys_a_registry_only_if_its_store_records_the_run_the_node_last_obeyed_or_on_a_takeover()
+     {
         let (a, b, c) = (start(1, 1), start(2, 2), start(3, 3));
         // A copy of the store from before b, started more often than the original.
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
-        let none = RegistryPromises::default();
-        let met = |promises: RegistryPromises, starts: &[RegistryStart], take_over| {
+        let none = PromisesToRegistry::default();
+        let met = |promises: PromisesToRegistry, starts: &[RegistryStart], take_over| {
             promises
                 .accept_registry(starts, take_over)
-                .map(|p| p.accepted_start)
+                .map(|p| p.accepted_registry_start)
         };
         assert_eq!(met(none, &[a], false), Ok(Some(a)));
         let after_a = none.accept_registry(&[a], false).unwrap();
@@ -327,11 +333,11 @@ mod tests {
     #[test]
     fn a_node_refuses_a_ballot_below_the_one_it_promised_or_from_another_run_of_the_registry() {
         let (a, b) = (start(1, 1), start(2, 2));
-        let met_a = RegistryPromises::default()
+        let met_a = PromisesToRegistry::default()
             .accept_registry(&[a], false)
             .unwrap();
         assert!(
-            RegistryPromises::default().check(&ballot(a, 1)).is_err(),
+            PromisesToRegistry::default().check(&ballot(a, 1)).is_err(),
             "nobody was met"
         );
         assert!(met_a.check(&ballot(b, 1)).is_err(), "of another start");
@@ -362,7 +368,7 @@ mod tests {
     #[test]
     fn a_newly_appointed_registry_can_take_over_after_a_key_thief_used_the_highest_run_number() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
-        let robbed = RegistryPromises::default()
+        let robbed = PromisesToRegistry::default()
             .accept_registry_with_offline_keys(mandate(0), &[highest], false)
             .unwrap();
         let refusal = |starts: &[RegistryStart]| {
@@ -373,12 +379,12 @@ mod tests {
         };
         assert_eq!(refusal(&[highest, above]), "number_jump");
         assert_eq!(refusal(&[start(1, 1)]), "not_appointed");
-        for node in [robbed, RegistryPromises::default()] {
+        for node in [robbed, PromisesToRegistry::default()] {
             let met = node
                 .accept_registry_with_offline_keys(mandate(1), &[above], true)
                 .unwrap();
             assert_eq!(
-                (met.accepted_start, met.authority_generation),
+                (met.accepted_registry_start, met.authority_generation),
                 (Some(above), 1)
             );
         }
@@ -387,12 +393,12 @@ mod tests {
     #[test]
     fn a_registry_run_number_or_recovery_attempt_number_that_jumps_too_far_is_refused() {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
-        let met = RegistryPromises::default()
+        let met = PromisesToRegistry::default()
             .accept_registry(&[a], false)
             .unwrap();
         assert_eq!(
             met.accept_registry(&[a, far], false)
-                .map(|p| p.accepted_start),
+                .map(|p| p.accepted_registry_start),
             Ok(Some(far))
         );
         for counter in [6 + MAX_COUNTER_STEP, u64::MAX] {

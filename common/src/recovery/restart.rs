@@ -97,10 +97,13 @@ pub fn restart_record(
         base_height,
         expiry_height: None,
         handover: Some(Box::new(EpochHandover {
-            ballot: Ballot { start, attempt: 0 },
+            ballot: Ballot {
+                registry_start: start,
+                attempt: 0,
+            },
             seal_statements: Vec::new(),
             base_block_hash: base,
-            is_base_adopted: false,
+            finalizes_locked_base_block: false,
         })),
         ownership: None,
     }
@@ -117,8 +120,9 @@ pub fn check_restart(
     signed: &SignedRecord,
 ) -> Result<(), ChainRestartFault> {
     let record = &signed.record;
-    let names_only_base =
-        |handover: &EpochHandover| handover.seal_statements.is_empty() && !handover.is_base_adopted;
+    let names_only_base = |handover: &EpochHandover| {
+        handover.seal_statements.is_empty() && !handover.finalizes_locked_base_block
+    };
     if !record.handover.as_deref().is_some_and(names_only_base) {
         return Err(ChainRestartFault::Handover);
     }

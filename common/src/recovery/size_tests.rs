@@ -11,7 +11,7 @@ use crate::{
         SignedRecord,
     },
     quorum::QuorumRule,
-    registry_api::{ControlAnswer, MAX_ANSWER_BYTES, Notice, RecoveryAnswer, StagedDraft},
+    registry_api::{ControlAnswer, MAX_ANSWER_BYTES, Notice, RecoveryAnswer, StagedRecoveryDraft},
     votes::{PolkaCertificate, SignedVote, Vote},
 };
 
@@ -23,7 +23,7 @@ const APPROVAL: Approval = Approval {
 };
 const HASH: Hash = Hash([0xff; 32]);
 const BALLOT: Ballot = Ballot {
-    start: RegistryStart {
+    registry_start: RegistryStart {
         start_number: u64::MAX,
         id: StartId([0xff; 16]),
     },
@@ -36,7 +36,7 @@ fn vote(block: Option<Hash>) -> SignedVote {
         height: Height(MAX_HEIGHT),
         round: Round(MAX_ROUND),
         kind: VoteKind::Precommit,
-        block,
+        block_hash: block,
         validator: KEY,
     };
     SignedVote {
@@ -55,25 +55,25 @@ fn statement(n: usize, seen: Option<Hash>) -> SignedSealStatement {
         volume: VolumeId([0xff; 16]),
         sealed_epoch: epoch,
         ballot: BALLOT,
-        head: height,
+        head_height: height,
         head_hash: HASH,
-        certificate: Some(CommitCertificate {
+        head_certificate: Some(CommitCertificate {
             epoch,
             height,
             round,
-            block: HASH,
+            block_hash: HASH,
             signatures: signatures.clone(),
         }),
-        governing_epoch: epoch,
-        lock: Some(StatedLock {
+        epoch_of_next_block: epoch,
+        lock: Some(SealStatementLock {
             proof_of_lock: PolkaCertificate {
                 epoch,
                 height,
                 round,
-                block: HASH,
+                block_hash: HASH,
                 signatures,
             },
-            carried_record_epoch: Some(epoch),
+            locked_block_record_epoch: Some(epoch),
         }),
         last_vote: Some(vote(seen)),
         highest_peer_votes: vec![vote(seen); n - 1],
@@ -81,7 +81,7 @@ fn statement(n: usize, seen: Option<Hash>) -> SignedSealStatement {
     SignedSealStatement {
         statement,
         signature: SIGNATURE,
-        seal_signature: SIGNATURE,
+        seal_note_signature: SIGNATURE,
     }
 }
 
@@ -103,7 +103,7 @@ fn draft(n: usize, statements: usize, seen: Option<Hash>) -> EpochRecord {
             ballot: BALLOT,
             seal_statements: vec![statement(n, seen); statements],
             base_block_hash: HASH,
-            is_base_adopted: true,
+            finalizes_locked_base_block: true,
         })),
         ownership: None,
     }
@@ -144,10 +144,10 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             let record = SignedRecord {
                 record: draft.clone(),
                 signature: SIGNATURE,
-                acknowledgements: vec![acknowledgement.clone(); 2 * n],
+                draft_acknowledgements: vec![acknowledgement.clone(); 2 * n],
                 appointment: Some(Box::new(Appointment {
-                    generation: u64::MAX,
-                    key: KEY,
+                    authority_generation: u64::MAX,
+                    authority_key: KEY,
                     approvals: vec![APPROVAL; MAX_OFFLINE_KEYS],
                 })),
                 approvals: vec![APPROVAL; MAX_OFFLINE_KEYS],
@@ -157,28 +157,28 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             assert!(length < 3 * record.size(), "{n}: {length}");
             let mut planned = record.clone();
             planned.record.handover = None;
-            planned.acknowledgements.clear();
+            planned.draft_acknowledgements.clear();
             planned.approvals = vec![APPROVAL; 2 * n + MAX_OFFLINE_KEYS];
             let answer = ControlAnswer {
                 node_id: NodeId::numbered(u64::MAX),
                 directive_number: u64::MAX,
                 refusal: Some(Notice::new("c", "x".repeat(1 << 10))),
-                recovery: Some(Box::new(RecoveryAnswer {
+                recovery_answer: Some(Box::new(RecoveryAnswer {
                     authority_generation: u64::MAX,
-                    newest_registry_start: Some(BALLOT.start),
+                    newest_registry_start: Some(BALLOT.registry_start),
                     promised_ballot: Some(BALLOT),
                     sealed_epoch: Some(Epoch(MAX_HEIGHT)),
-                    staged: Some(StagedDraft {
+                    staged_draft: Some(StagedRecoveryDraft {
                         ballot: BALLOT,
                         draft: Box::new(draft),
                     }),
-                    record: Some(Box::new(record)),
+                    newer_epoch_record: Some(Box::new(record)),
                     // An answer about an epoch holds nothing else.
                     successor_record: None,
                     seal_preview: None,
                     record_in_locked_block: Some(Box::new(planned)),
-                    statement: Some(Box::new(statement(n, seen))),
-                    acknowledgement: Some(acknowledgement),
+                    seal_statement: Some(Box::new(statement(n, seen))),
+                    draft_acknowledgement: Some(acknowledgement),
                 })),
             };
             let length = json_length(&answer);
@@ -197,7 +197,7 @@ fn the_size_estimate_of_a_recovery_directive_is_a_close_upper_bound() {
             signature: SIGNATURE,
         };
         let record = SignedRecord {
-            acknowledgements: vec![acknowledgement; 2 * n],
+            draft_acknowledgements: vec![acknowledgement; 2 * n],
             ..draft(n, n, Some(HASH)).with_signature(SIGNATURE)
         };
         let directive = SignedDirective::unsigned(1, KEY, 1, Directive::EpochRecord { record });

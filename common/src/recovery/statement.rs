@@ -22,17 +22,18 @@ use crate::{
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
-pub struct StatedLock {
+#[schema(as = StatedLock)]
+pub struct SealStatementLock {
     /// A quorum's prevotes for the block; includes its height, epoch and round.
     #[serde(rename = "proof")]
     pub proof_of_lock: PolkaCertificate,
     /// Number of the planned record that the block carries, if any. The proof does not cover this
     /// number, so a node that stages the block compares it with the block.
     #[serde(rename = "carries")]
-    pub carried_record_epoch: Option<Epoch>,
+    pub locked_block_record_epoch: Option<Epoch>,
 }
 
-impl StatedLock {
+impl SealStatementLock {
     /// Returns the round of the lock.
     pub fn round(&self) -> Round {
         self.proof_of_lock.round
@@ -40,7 +41,7 @@ impl StatedLock {
 
     /// Returns the hash of the block.
     pub fn block(&self) -> Hash {
-        self.proof_of_lock.block
+        self.proof_of_lock.block_hash
     }
 }
 
@@ -61,17 +62,19 @@ pub struct SealStatement {
     /// The ballot that the author answers.
     pub ballot: Ballot,
     /// Height of the author's last block.
-    pub head: Height,
+    #[serde(rename = "head")]
+    pub head_height: Height,
     /// Hash of that block; of the genesis block at height 0.
     pub head_hash: Hash,
     /// Proof that the last block is final. Absent at height 0, and if a recovery record made the
     /// block final.
-    pub certificate: Option<CommitCertificate>,
+    #[serde(rename = "certificate")]
+    pub head_certificate: Option<CommitCertificate>,
     /// The epoch that votes on the height above the head, according to the author's chain.
     #[serde(rename = "governing")]
-    pub governing_epoch: Epoch,
+    pub epoch_of_next_block: Epoch,
     /// The author's lock at the height above its head.
-    pub lock: Option<StatedLock>,
+    pub lock: Option<SealStatementLock>,
     /// The last vote that the author signed, if its log still contains one.
     pub last_vote: Option<SignedVote>,
     /// The highest vote that the author has seen from each other validator. These votes expose a
@@ -91,7 +94,8 @@ pub struct SignedSealStatement {
     /// The author's signature.
     pub signature: Signature,
     /// The author's signature over its seal alone: see [`SignedSealNote`].
-    pub seal_signature: Signature,
+    #[serde(rename = "seal_signature")]
+    pub seal_note_signature: Signature,
 }
 
 /// A validator's signed declaration that it is sealed, without the rest of its statement.
@@ -101,7 +105,7 @@ pub struct SignedSealStatement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct SignedSealNote {
     /// The author is sealed in this epoch and all before it.
-    pub epoch: Epoch,
+    pub sealed_epoch: Epoch,
     /// The author's signature over chain and epoch.
     pub signature: Signature,
 }
@@ -113,7 +117,10 @@ impl SignedSealNote {
 
     /// Returns whether the signature is the author's.
     pub fn verify(&self, chain: &ChainRef, author: &PublicKey) -> bool {
-        author.verify(&Self::signed_bytes(chain, self.epoch), &self.signature)
+        author.verify(
+            &Self::signed_bytes(chain, self.sealed_epoch),
+            &self.signature,
+        )
     }
 }
 
@@ -149,7 +156,7 @@ impl SealStatement {
         SignedSealStatement {
             statement: self,
             signature,
-            seal_signature,
+            seal_note_signature: seal_signature,
         }
     }
 
@@ -166,10 +173,10 @@ impl SealStatement {
         }
 
         let known_set = |epoch: Epoch| sets.get(&epoch).ok_or(UnknownEpoch(epoch));
-        known_set(self.governing_epoch)?;
+        known_set(self.epoch_of_next_block)?;
 
-        if let Some(certificate) = &self.certificate {
-            if certificate.height != self.head || certificate.block != self.head_hash {
+        if let Some(certificate) = &self.head_certificate {
+            if certificate.height != self.head_height || certificate.block_hash != self.head_hash {
                 return Err(Malformed("the certificate is not for the last block"));
             }
             let set = known_set(certificate.epoch)?;
@@ -177,7 +184,7 @@ impl SealStatement {
         }
 
         if let Some(lock) = &self.lock {
-            if lock.proof_of_lock.height != self.head.next() {
+            if lock.proof_of_lock.height != self.head_height.next() {
                 return Err(Malformed("the lock is not for the next height"));
             }
             let set = known_set(lock.proof_of_lock.epoch)?;
@@ -235,8 +242,8 @@ impl SignedSealStatement {
     /// Returns the author's signed declaration that it is sealed.
     pub fn seal_note(&self) -> SignedSealNote {
         SignedSealNote {
-            epoch: self.statement.sealed_epoch,
-            signature: self.seal_signature,
+            sealed_epoch: self.statement.sealed_epoch,
+            signature: self.seal_note_signature,
         }
     }
 }

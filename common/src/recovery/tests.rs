@@ -54,7 +54,10 @@ fn ballot(attempt: u64) -> Ballot {
         start_number: 1,
         id: StartId([1; 16]),
     };
-    Ballot { start, attempt }
+    Ballot {
+        registry_start: start,
+        attempt,
+    }
 }
 
 fn vote(seed: u8, epoch: u64, round: u32, kind: VoteKind, block: Hash) -> SignedVote {
@@ -63,27 +66,27 @@ fn vote(seed: u8, epoch: u64, round: u32, kind: VoteKind, block: Hash) -> Signed
         height: H.next(),
         round: Round(round),
         kind,
-        block: Some(block),
+        block_hash: Some(block),
         validator: key(seed).public(),
     };
     let signature = key(seed).sign(&vote.sign_bytes(&CHAIN));
     SignedVote { vote, signature }
 }
 
-fn lock(epoch: u64, round: u32, block: Hash, voters: &[u8]) -> StatedLock {
+fn lock(epoch: u64, round: u32, block: Hash, voters: &[u8]) -> SealStatementLock {
     let votes = voters.iter().map(|seed| {
         let vote = vote(*seed, epoch, round, VoteKind::Prevote, block);
         (vote.vote.validator, vote.signature)
     });
-    StatedLock {
+    SealStatementLock {
         proof_of_lock: PolkaCertificate {
             epoch: Epoch(epoch),
             height: H.next(),
             round: Round(round),
-            block,
+            block_hash: block,
             signatures: votes.collect(),
         },
-        carried_record_epoch: None,
+        locked_block_record_epoch: None,
     }
 }
 
@@ -100,7 +103,7 @@ fn commit(voters: &[u8]) -> CommitCertificate {
         epoch: Epoch(0),
         height: H,
         round: Round(0),
-        block: HEAD,
+        block_hash: HEAD,
         signatures: voters
             .iter()
             .map(|seed| (key(*seed).public(), key(*seed).sign(&message)))
@@ -108,16 +111,16 @@ fn commit(voters: &[u8]) -> CommitCertificate {
     }
 }
 
-fn statement(seed: u8, lock: Option<StatedLock>) -> SealStatement {
+fn statement(seed: u8, lock: Option<SealStatementLock>) -> SealStatement {
     SealStatement {
         author: key(seed).public(),
         volume: VolumeId([seed; 16]),
         sealed_epoch: Epoch(0),
         ballot: ballot(1),
-        head: H,
+        head_height: H,
         head_hash: HEAD,
-        certificate: Some(commit(&[1, 2, 3])),
-        governing_epoch: Epoch(0),
+        head_certificate: Some(commit(&[1, 2, 3])),
+        epoch_of_next_block: Epoch(0),
         lock,
         last_vote: None,
         highest_peer_votes: Vec::new(),
@@ -149,7 +152,10 @@ fn required_survivors_match_the_documented_table_for_both_fault_models() {
 fn a_recovery_finalises_the_block_locked_in_the_highest_round_of_the_lost_epoch() {
     let sets = sets(4);
     let nothing = judged(&[statement(1, None), statement(2, None)], &sets).unwrap();
-    assert_eq!((nothing.base(), nothing.tolerated_liars), ((H, HEAD), 0));
+    assert_eq!(
+        (nothing.base(), nothing.tolerated_lying_survivors),
+        ((H, HEAD), 0)
+    );
     let voters = [1, 2, 3];
     let low = statement(1, Some(lock(0, 0, A, &voters)));
     let high = statement(2, Some(lock(0, 1, B, &voters)));
@@ -158,7 +164,10 @@ fn a_recovery_finalises_the_block_locked_in_the_highest_round_of_the_lost_epoch(
     let found = judged(&[low, high, other], &sets).unwrap();
     assert_eq!(found.base(), (H.next(), B));
     assert_eq!(found.adopted_block_holders, [key(2).public()]);
-    assert_eq!((found.survivors.len(), found.tolerated_liars), (3, 1));
+    assert_eq!(
+        (found.survivors.len(), found.tolerated_lying_survivors),
+        (3, 1)
+    );
 }
 
 #[test]
@@ -203,7 +212,7 @@ fn a_survivor_that_forgot_a_vote_of_an_ended_epoch_is_not_treated_as_rolled_back
     // a restart it knows only of its vote at H.
     let sets = sets(4);
     let stated = |seed| SealStatement {
-        governing_epoch: Epoch(1),
+        epoch_of_next_block: Epoch(1),
         sealed_epoch: Epoch(1),
         ..statement(seed, None)
     };
@@ -214,7 +223,7 @@ fn a_survivor_that_forgot_a_vote_of_an_ended_epoch_is_not_treated_as_rolled_back
         witness.highest_peer_votes = vec![seen];
         let mut restarted = stated(2);
         restarted.last_vote = Some(at_head);
-        restarted.governing_epoch = governing;
+        restarted.epoch_of_next_block = governing;
         judged(&[witness, restarted], &sets).map(|found| found.survivors.len())
     };
     let (before, since) = (
@@ -238,14 +247,14 @@ fn a_recovery_that_finalises_a_validator_change_needs_survivors_of_the_new_set_t
     let sets = sets(4);
     let carrying = |seed, sealed| {
         let mut lock = lock(0, 0, A, &[1, 2, 3]);
-        lock.carried_record_epoch = Some(Epoch(1));
+        lock.locked_block_record_epoch = Some(Epoch(1));
         let mut statement = statement(seed, Some(lock));
         statement.sealed_epoch = Epoch(sealed);
         statement
     };
     let found = judged(&[carrying(2, 1), carrying(3, 1)], &sets).unwrap();
     assert_eq!(
-        (found.carried_record_epoch, found.predecessor_epoch()),
+        (found.adopted_block_record_epoch, found.predecessor_epoch()),
         (Some(Epoch(1)), Epoch(1))
     );
     // Member 1 is not in epoch 1, and a member that sealed only epoch 0 may vote in epoch 1.
@@ -302,7 +311,7 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
         Err(SealStatementError::Signature(author))
     );
     let mut unknown = statement(1, None);
-    unknown.governing_epoch = Epoch(9);
+    unknown.epoch_of_next_block = Epoch(9);
     assert_eq!(
         check(unknown, 1),
         Err(SealStatementError::UnknownEpoch(Epoch(9)))
@@ -312,7 +321,7 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
         quorum: 3,
     };
     let mut early = statement(1, None);
-    early.certificate = Some(commit(&[1, 2]));
+    early.head_certificate = Some(commit(&[1, 2]));
     assert_eq!(
         check(early, 1),
         Err(SealStatementError::Certificate(no_quorum.clone()))
@@ -325,8 +334,8 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     let mut elsewhere = statement(1, None);
     elsewhere.head_hash = A;
     let mut old_lock = statement(1, Some(lock(0, 0, A, &voters)));
-    old_lock.head = Height(8);
-    old_lock.certificate = None;
+    old_lock.head_height = Height(8);
+    old_lock.head_certificate = None;
     let mut not_own = statement(1, None);
     not_own.last_vote = Some(vote(2, 0, 0, VoteKind::Prevote, A));
     let mut forged = statement(1, None);
@@ -343,7 +352,7 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     }
 }
 
-fn draft(seeds: &[u8], adopted: Option<StatedLock>) -> EpochRecord {
+fn draft(seeds: &[u8], adopted: Option<SealStatementLock>) -> EpochRecord {
     let base = adopted
         .as_ref()
         .map_or((H, HEAD), |lock| (H.next(), lock.block()));
@@ -360,7 +369,7 @@ fn draft(seeds: &[u8], adopted: Option<StatedLock>) -> EpochRecord {
                 .map(|(seed, said)| said.sign(&CHAIN, &key(*seed)))
                 .collect(),
             base_block_hash: base.1,
-            is_base_adopted: adopted.is_some(),
+            finalizes_locked_base_block: adopted.is_some(),
         })),
         ..record(5, seeds)
     }
@@ -390,7 +399,7 @@ fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements
     change(|draft| draft.number = Epoch(0));
     change(|draft| draft.base_height = H);
     change(|draft| draft.handover.as_mut().unwrap().base_block_hash = B);
-    change(|draft| draft.handover.as_mut().unwrap().is_base_adopted = false);
+    change(|draft| draft.handover.as_mut().unwrap().finalizes_locked_base_block = false);
     for draft in &wrong {
         let refused = check(draft);
         assert!(
@@ -410,7 +419,7 @@ fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements
     let mut forged = good;
     forged.handover.as_mut().unwrap().seal_statements[0]
         .statement
-        .head = Height(3);
+        .head_height = Height(3);
     assert!(matches!(
         check(&forged),
         Err(RecoveryDraftError::Statement(_))
@@ -425,7 +434,7 @@ fn a_recovery_record_must_be_acknowledged_by_a_quorum_of_new_validators_and_enou
         let draft = draft(&[1, 2, 5, 6], None);
         let hash = draft.hash(&CHAIN);
         let mut signed = draft.sign(&CHAIN, &authority);
-        signed.acknowledgements = seeds
+        signed.draft_acknowledgements = seeds
             .iter()
             .zip(ballots)
             .map(|(seed, attempt)| {
@@ -460,7 +469,7 @@ fn a_recovery_record_must_be_acknowledged_by_a_quorum_of_new_validators_and_enou
 #[test]
 fn ballots_are_ordered_by_registry_run_and_then_by_attempt() {
     let of = |counter, id, attempt| Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: counter,
             id: StartId([id; 16]),
         },

@@ -59,7 +59,7 @@ pub struct ChainView<'a> {
     /// The keys that may sign the chain's records.
     pub authorities: &'a GenesisAuthorities,
     /// Height of the last block.
-    pub head: Height,
+    pub head_height: Height,
     /// Hash of the last block.
     pub head_hash: Hash,
     /// The validators of the next block.
@@ -67,7 +67,7 @@ pub struct ChainView<'a> {
     /// The validators whose epoch ended at the head, if an epoch did.
     pub previous_validators: Option<&'a ValidatorSet>,
     /// The validator sets of the chain's recent epochs, including the one in force.
-    pub sets: &'a ValidatorSets,
+    pub recent_validator_sets: &'a ValidatorSets,
     /// Returns the hash of the final block at a height below the head, if it is available.
     pub block_hash_at: &'a dyn Fn(Height) -> Option<Hash>,
 }
@@ -75,7 +75,7 @@ pub struct ChainView<'a> {
 impl ChainView<'_> {
     /// Returns whether the epoch of this record is in force, or was before.
     pub fn has_applied(&self, record: &EpochRecord) -> bool {
-        let known_set = self.sets.get(&record.number);
+        let known_set = self.recent_validator_sets.get(&record.number);
         known_set.is_some_and(|set| set.record_hash() == record.hash(self.chain))
     }
 }
@@ -140,16 +140,16 @@ pub struct ExecutedAdoptedBlock<T> {
     /// Result of the execution.
     pub execution_result: T,
     /// The validators of the planned record that the block carries, if there is one.
-    pub carried_validator_set: Option<ValidatorSet>,
+    pub validators_of_record_in_block: Option<ValidatorSet>,
 }
 
 /// What the caller needs in order to apply a valid record, or to stage a valid draft.
 #[derive(Clone, Debug)]
 pub struct ValidatedRecord<T> {
     /// The executed block that the record adopts, unless the chain already contains that block.
-    pub adopted_block: Option<T>,
+    pub executed_adopted_block: Option<T>,
     /// The validator set that the record succeeds.
-    pub predecessor: Arc<ValidatorSet>,
+    pub preceding_validator_set: Arc<ValidatorSet>,
 }
 
 /// Validates a signed record with all checks. Returns `None` if its epoch is in force, or was
@@ -231,7 +231,7 @@ fn has_support_beyond_authority(view: &ChainView<'_>, signed: &SignedRecord) -> 
         view,
         subject,
         view.validators,
-        view.sets,
+        view.recent_validator_sets,
         &UncachedSignatureChecks,
     )
     .is_ok()
@@ -269,7 +269,9 @@ fn check_form_and_signature(
         return Err(MalformedRecord::Size(size));
     }
 
-    let signer = view.authorities.signer_among(view.chain, view.sets, signed);
+    let signer = view
+        .authorities
+        .signer_among(view.chain, view.recent_validator_sets, signed);
     if signer.is_some() {
         return Ok(());
     }
@@ -288,21 +290,21 @@ fn check_form_and_signature(
 struct RecordOrDraft<'a> {
     record: &'a EpochRecord,
     /// The same record with its signatures; `None` for a draft.
-    signed: Option<&'a SignedRecord>,
+    signed_record: Option<&'a SignedRecord>,
 }
 
 impl<'a> RecordOrDraft<'a> {
     fn signed(signed: &'a SignedRecord) -> Self {
         Self {
             record: &signed.record,
-            signed: Some(signed),
+            signed_record: Some(signed),
         }
     }
 
     fn draft(record: &'a EpochRecord) -> Self {
         Self {
             record,
-            signed: None,
+            signed_record: None,
         }
     }
 }
@@ -328,24 +330,24 @@ fn validate<L: AdoptedBlockExecution>(
 
     if record.kind == RecordKind::Restart {
         // Only recoveries have unsigned drafts. A restart of the chain must be a signed record.
-        let signed = subject.signed.ok_or(InvalidRecord::WrongKind)?;
+        let signed = subject.signed_record.ok_or(InvalidRecord::WrongKind)?;
         return Ok(ValidatedRecord {
-            adopted_block: None,
-            predecessor: validate_restart(view, signed, handover)?,
+            executed_adopted_block: None,
+            preceding_validator_set: validate_restart(view, signed, handover)?,
         });
     }
 
     // The record takes effect above its base block. That must be either the head, or the next
     // block, which the recovery adopts (makes final) and which must therefore be executed first.
     let base = record.base_height;
-    let (executed_block, planned_set) = if base <= view.head {
+    let (executed_block, planned_set) = if base <= view.head_height {
         check_base_is_head(view, subject, handover, ledger)?;
         (None, None)
     } else {
         let adopted = execute_adopted_block(view, base, handover, block, ledger)?;
         (
             Some(adopted.execution_result),
-            adopted.carried_validator_set,
+            adopted.validators_of_record_in_block,
         )
     };
 
@@ -353,8 +355,8 @@ fn validate<L: AdoptedBlockExecution>(
     // The chain does not know them yet, so they are added to a copy of its sets.
     let extended_sets = planned_set
         .clone()
-        .map(|set| with_set_added(view.sets, set));
-    let sets = extended_sets.as_ref().unwrap_or(view.sets);
+        .map(|set| with_set_added(view.recent_validator_sets, set));
+    let sets = extended_sets.as_ref().unwrap_or(view.recent_validator_sets);
     let predecessor = planned_set.map_or_else(|| Arc::clone(view.validators), Arc::new);
     if record.predecessor_hash != predecessor.record_hash() || record.number <= predecessor.epoch()
     {
@@ -371,25 +373,25 @@ fn validate<L: AdoptedBlockExecution>(
     // The survivors' statements must name the epoch that votes on the block above their head. That
     // is normally the epoch in force. It is the previous epoch if this node has already finalised
     // the adopted block, and that block ended an epoch.
-    let is_adopted_block_final = handover.is_base_adopted && executed_block.is_none();
+    let is_adopted_block_final = handover.finalizes_locked_base_block && executed_block.is_none();
     let governing = match view.previous_validators {
         Some(previous_validators) if is_adopted_block_final => previous_validators.epoch(),
         _ => view.validators.epoch(),
     };
     if let Some(assessment) = assessment
-        && assessment.governing_epoch != governing
+        && assessment.epoch_of_next_block != governing
     {
         return Err(InvalidRecord::WrongGoverningEpoch {
-            stated_epoch: assessment.governing_epoch,
-            height: assessment.head.next(),
+            stated_epoch: assessment.epoch_of_next_block,
+            height: assessment.head_height.next(),
             actual_epoch: governing,
         }
         .into());
     }
 
     Ok(ValidatedRecord {
-        adopted_block: executed_block,
-        predecessor,
+        executed_adopted_block: executed_block,
+        preceding_validator_set: predecessor,
     })
 }
 
@@ -419,9 +421,9 @@ fn execute_adopted_block<L: AdoptedBlockExecution>(
     block: Option<&[u8]>,
     ledger: &L,
 ) -> Result<ExecutedAdoptedBlock<L::Executed>, RecordValidationError<L::Error>> {
-    let head = view.head;
+    let head = view.head_height;
     let block = match block {
-        Some(block) if base == head.next() && handover.is_base_adopted => block,
+        Some(block) if base == head.next() && handover.finalizes_locked_base_block => block,
         _ => {
             return Err(RecordRejection::ChainBehind {
                 record_base_height: base,
@@ -442,7 +444,7 @@ fn execute_adopted_block<L: AdoptedBlockExecution>(
 
     let adopted = ledger.execute(block)?;
     let planned_epoch = adopted
-        .carried_validator_set
+        .validators_of_record_in_block
         .as_ref()
         .map(ValidatorSet::epoch);
     check_stated_planned_epoch(handover, planned_epoch)?;
@@ -463,7 +465,7 @@ fn validate_restart(
     check_restart(view.chain, view.authorities, signed).map_err(InvalidRecord::from)?;
 
     let base = record.base_height;
-    let head = view.head;
+    let head = view.head_height;
     if base > head {
         return Err(RecordRejection::ChainBehind {
             record_base_height: base,
@@ -496,7 +498,7 @@ fn validate_restart(
         .map_err(|fault| InvalidRecord::from(ChainRestartFault::from(fault)))?;
 
     // A reused key or volume could vote on both the old and the restarted chain.
-    if let Some(member) = find_reused_validator(&record.members, view.sets) {
+    if let Some(member) = find_reused_validator(&record.members, view.recent_validator_sets) {
         return Err(
             InvalidRecord::from(ChainRestartFault::OldValidator(member.node_id.clone())).into(),
         );
@@ -520,7 +522,7 @@ fn check_justification<L: DraftSignatureChecks>(
     }
 
     let assessment = ledger.check_draft(view.chain, subject.record, sets)?;
-    let Some(signed) = subject.signed else {
+    let Some(signed) = subject.signed_record else {
         return Ok(Some(assessment));
     };
 
@@ -528,7 +530,7 @@ fn check_justification<L: DraftSignatureChecks>(
 
     // The remaining checks concern the set that lost its quorum. That set is not `predecessor` if
     // the recovery makes a block final which itself changes the validators.
-    let lost_epoch = assessment.governing_epoch;
+    let lost_epoch = assessment.epoch_of_next_block;
     let Some(lost_set) = sets.get(&lost_epoch) else {
         return Err(InvalidRecord::DataLossNotAccepted { lost_epoch });
     };
@@ -579,13 +581,19 @@ fn check_base_is_head<L: AdoptedBlockExecution>(
         }
     };
 
-    check_justification(view, subject, predecessor, view.sets, ledger)?;
+    check_justification(
+        view,
+        subject,
+        predecessor,
+        view.recent_validator_sets,
+        ledger,
+    )?;
     Err(conflict.into())
 }
 
 /// Returns the validator set that a record succeeds, if it is of a recent epoch of this chain.
 fn find_predecessor<'a>(view: &ChainView<'a>, record: &EpochRecord) -> Option<&'a ValidatorSet> {
-    view.sets
+    view.recent_validator_sets
         .values()
         .find(|set| set.record_hash() == record.predecessor_hash)
 }
@@ -596,7 +604,7 @@ fn find_conflict(
     base: Height,
     handover: &EpochHandover,
 ) -> Option<RecordBaseConflict> {
-    let head = view.head;
+    let head = view.head_height;
     sim_assert!(
         base <= head,
         "only a base that the chain has reached can be a conflict"
@@ -636,14 +644,15 @@ fn check_stated_planned_epoch(
         .iter()
         .filter_map(|signed| signed.statement.lock.as_ref())
         .find(|lock| {
-            lock.block() == handover.base_block_hash && lock.carried_record_epoch != planned_epoch
+            lock.block() == handover.base_block_hash
+                && lock.locked_block_record_epoch != planned_epoch
         });
 
     match wrong_lock {
         None => Ok(()),
         Some(lock) => Err(AdoptedBlockFault::WrongPlannedRecord {
             carried_epoch: planned_epoch,
-            stated_epoch: lock.carried_record_epoch,
+            stated_epoch: lock.locked_block_record_epoch,
         }),
     }
 }

@@ -36,7 +36,8 @@ pub struct SnapshotReadTicket {
     #[serde(rename = "genesis")]
     pub genesis_hash: Hash,
     /// Key of the node that may be read.
-    pub node: PublicKey,
+    #[serde(rename = "node")]
+    pub readable_node_key: PublicKey,
     /// Time of signing, in milliseconds since 1970. A node accepts only recent tickets, and only
     /// one ticket with each timestamp.
     pub issued_ms: u64,
@@ -60,7 +61,10 @@ impl SnapshotReadTicket {
             self.includes_old_blocks,
             self.max_cpu_percent,
         );
-        sign_bytes(domain::SNAPSHOT, &(&self.genesis_hash, &self.node, terms))
+        sign_bytes(
+            domain::SNAPSHOT,
+            &(&self.genesis_hash, &self.readable_node_key, terms),
+        )
     }
 }
 
@@ -93,9 +97,11 @@ pub struct BackupSummary {
     /// Whether the backup leaves out the older blocks.
     pub state_only: bool,
     /// The node from which the chain was read.
-    pub source: NodeId,
+    #[serde(rename = "source")]
+    pub source_node: NodeId,
     /// Total size of the backup's files.
-    pub bytes: u64,
+    #[serde(rename = "bytes")]
+    pub size_bytes: u64,
 }
 
 /// Body of `POST /backup/success`, which reports a verified backup.
@@ -134,15 +140,16 @@ pub struct ArchivedBlock {
     pub timestamp: u64,
     /// Whether the block was the head of the node from which it was read.
     #[serde(rename = "at_head")]
-    pub was_chain_head: bool,
+    pub was_head_of_source_node: bool,
 }
 
 /// Body of `POST /backup/progress`: a report of the archiver, which writes the continuous backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ArchiveProgress {
+#[schema(as = ArchiveProgress)]
+pub struct ArchiverReport {
     /// The newest block that can be restored. Absent while nothing can be restored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archived: Option<ArchivedBlock>,
+    #[serde(rename = "archived", default, skip_serializing_if = "Option::is_none")]
+    pub newest_restorable_block: Option<ArchivedBlock>,
     /// What fails at present, for people.
     #[serde(
         default,
@@ -153,10 +160,10 @@ pub struct ArchiveProgress {
     /// How far the archive reaches, as the archiver found by reading it. If this is present, the
     /// registry ignores all other fields except `archive` and `growing_timeline`.
     #[serde(rename = "found", default, skip_serializing_if = "Option::is_none")]
-    pub archive_end: Option<ArchiveEnd>,
+    pub archive_end: Option<BackupArchiveEnd>,
     /// The archive that the report is about. The registry remembers it once it holds `archived`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<KnownArchive>,
+    #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
+    pub archive_identity: Option<BackupArchiveIdentity>,
     /// Present while archived blocks cannot be restored: the first such block, or 0 for all.
     #[serde(rename = "lost_from", default, skip_serializing_if = "Option::is_none")]
     pub first_unrestorable_block: Option<Height>,
@@ -164,8 +171,8 @@ pub struct ArchiveProgress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_block: Option<Height>,
     /// Result of the last scrub, the periodic check of the archive for corruption.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verified: Option<VerifiedBlock>,
+    #[serde(rename = "verified", default, skip_serializing_if = "Option::is_none")]
+    pub last_verified_block: Option<VerifiedArchiveBlock>,
     /// The chain's own timeline, if it is marked as disowned in `archive`, so that a restore would
     /// skip its blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -176,12 +183,13 @@ pub struct ArchiveProgress {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub undisownable_timeline: Option<Epoch>,
+    pub timeline_too_active_to_disown: Option<Epoch>,
 }
 
 /// An archive to which this chain has been backed up successfully, in `GET /backup/archives`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct KnownArchive {
+#[schema(as = KnownArchive)]
+pub struct BackupArchiveIdentity {
     /// Hash of the archive's directory, or of its bucket and prefix.
     #[serde(rename = "place")]
     pub location_hash: Hash,
@@ -195,18 +203,20 @@ pub struct KnownArchive {
 
 /// A block for which the archiver has read back everything that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct VerifiedBlock {
+#[schema(as = VerifiedBlock)]
+pub struct VerifiedArchiveBlock {
     /// Height of the block.
     pub height: Height,
     /// When the archiver began to read the data back, RFC 3339.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub time: String,
+    #[serde(rename = "time", deserialize_with = "crate::text::read")]
+    pub verification_started_at: String,
 }
 
 /// How far the chain in an archive reaches. The registry compares its nodes with this, to notice if
 /// their disks were rolled back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ArchiveEnd {
+#[schema(as = ArchiveEnd)]
+pub struct BackupArchiveEnd {
     /// The epoch with which the timeline of `certificate` begins.
     pub timeline: Epoch,
     /// The last commit certificate up to the registry's epoch, or else the first one after that
@@ -217,21 +227,21 @@ pub struct ArchiveEnd {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frontier: Option<Frontier>,
     /// The validators at `frontier`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub validators: Vec<PublicKey>,
+    #[serde(rename = "validators", default, skip_serializing_if = "Vec::is_empty")]
+    pub frontier_validators: Vec<PublicKey>,
     /// The commit certificate of the block at `frontier`, if `validators` decided that block.
     #[serde(rename = "last", default, skip_serializing_if = "Option::is_none")]
     pub frontier_certificate: Option<CommitCertificate>,
     /// A height at which the nodes have a different block than the archive. `certificate` then
     /// proves the archived block, if votes decided it.
     #[serde(rename = "fork", default, skip_serializing_if = "Option::is_none")]
-    pub diverges_at_height: Option<Height>,
+    pub differs_from_nodes_at_height: Option<Height>,
 }
 
 /// Answer to `POST /backup/progress`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ArchiveReceipt)]
-pub struct ArchiveProgressResponse {
+pub struct ArchiverReportResponse {
     /// Changes whenever the registry's own backup (`POST /backup/registry`) would contain something
     /// new that a restore needs.
     #[serde(rename = "revision")]
@@ -252,7 +262,8 @@ pub struct ArchiveProgressResponse {
 /// Body of `POST /backup/disown`, which gives up a timeline in the archive, so that restores skip
 /// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DisownRequest {
+#[schema(as = DisownRequest)]
+pub struct DisownTimelineRequest {
     /// The timeline to give up. It must be later than this chain's own timeline.
     pub timeline: Epoch,
     /// Approvals of data loss in the epoch in force. Needed if the chain has offline keys or
@@ -265,7 +276,8 @@ pub struct DisownRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveStatus {
     /// The newest block that can be restored; null until the archiver reports one.
-    pub height: Option<Height>,
+    #[serde(rename = "height")]
+    pub newest_restorable_height: Option<Height>,
     /// A restore brings back every block from this height on. A new archive fills in older blocks
     /// after its first base snapshot. Absent if the archiver's release is older than 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -274,8 +286,8 @@ pub struct ArchiveStatus {
     pub lag_seconds: u64,
     /// Result of the last scrub, the periodic check of the archive for corruption. Absent before
     /// the first scrub, and after archived data was lost.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verified: Option<VerifiedBlock>,
+    #[serde(rename = "verified", default, skip_serializing_if = "Option::is_none")]
+    pub last_verified_block: Option<VerifiedArchiveBlock>,
     /// The timeline that the last `POST /backup/disown` did not give up, because blocks were still
     /// being added to it.
     #[serde(
@@ -283,7 +295,7 @@ pub struct ArchiveStatus {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub undisownable_timeline: Option<Epoch>,
+    pub timeline_too_active_to_disown: Option<Epoch>,
     /// What fails at present, for people.
     #[serde(
         default,

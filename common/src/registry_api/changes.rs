@@ -43,14 +43,14 @@ pub struct PendingRecordReport {
     #[serde(rename = "loses")]
     pub nodes_losing_seat: Vec<NodeId>,
     /// What the record changes about the forks of the chain, if anything.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fork: Option<ForkChange>,
+    #[serde(rename = "fork", default, skip_serializing_if = "Option::is_none")]
+    pub fork_change: Option<ForkChange>,
     /// The owners once the record is in force; absent on a chain without owners.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub owners: Vec<OwnerSeatShare>,
+    #[serde(rename = "owners", default, skip_serializing_if = "Vec::is_empty")]
+    pub resulting_owners: Vec<OwnerSeatShare>,
     /// The seats once the record is in force; absent on a chain without owners.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub seats: Vec<SeatReport>,
+    #[serde(rename = "seats", default, skip_serializing_if = "Vec::is_empty")]
+    pub resulting_seats: Vec<SeatReport>,
     /// Whether the record gives the chain its first owners.
     #[serde(
         rename = "first_owners",
@@ -62,8 +62,8 @@ pub struct PendingRecordReport {
     #[serde(rename = "deciders", default, skip_serializing_if = "Vec::is_empty")]
     pub approving_owners: Vec<OwnerSeatShare>,
     /// What the record changes about the parameters of the chain, if anything.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub params: Option<ParamsChange>,
+    #[serde(rename = "params", default, skip_serializing_if = "Option::is_none")]
+    pub params_change: Option<ParamsChange>,
     /// Number of approvals of the record that the node holds.
     #[serde(rename = "approvals")]
     pub approval_count: usize,
@@ -74,22 +74,26 @@ pub struct PendingRecordReport {
     /// `axolotl_status` with the parameter `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
-    pub review: Option<Box<RecordReview>>,
+    #[serde(rename = "review")]
+    pub offline_review_data: Option<Box<OfflineRecordReviewData>>,
 }
 
 /// Everything that an approver needs to judge a record and compute its hash, even offline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecordReview {
+pub struct OfflineRecordReviewData {
     /// Chain id.
     pub chain_id: u64,
     /// Hash of the genesis document.
     pub genesis_hash: Hash,
     /// The record, with its approvals so far.
-    pub signed: SignedRecord,
-    /// The record that `signed` is to succeed.
-    pub predecessor: EpochRecord,
+    #[serde(rename = "signed")]
+    pub signed_record: SignedRecord,
+    /// The record that `signed_record` is to succeed.
+    #[serde(rename = "predecessor")]
+    pub predecessor_record: EpochRecord,
     /// The chain parameters before the record takes effect.
-    pub params: ParamsSchedule,
+    #[serde(rename = "params")]
+    pub params_before_record: ParamsSchedule,
     /// The chain's quorum rule.
     pub quorum_rule: QuorumRule,
     /// The chain's timeouts.
@@ -132,15 +136,15 @@ impl PendingRecordReport {
             record_hash: hash,
             nodes_gaining_seat: labels_missing_from(new_members, old_members),
             nodes_losing_seat: labels_missing_from(old_members, new_members),
-            fork,
-            owners: shares_of(record.ownership.as_deref()),
-            seats: seats.collect(),
+            fork_change: fork,
+            resulting_owners: shares_of(record.ownership.as_deref()),
+            resulting_seats: seats.collect(),
             introduces_owners: record.ownership.is_some() && validators.ownership().is_none(),
             approving_owners: shares_of(deciding_owners(validators, record)),
-            params: record.kind.params().cloned(),
+            params_change: record.kind.params().cloned(),
             approval_count: signed.approvals.len(),
             waits_for,
-            review: None,
+            offline_review_data: None,
         }
     }
 }

@@ -7,10 +7,15 @@ use utoipa::ToSchema;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CommitReport {
     /// Total number of transactions in the blocks that this process has committed.
-    pub transactions: u64,
+    #[serde(rename = "transactions")]
+    pub committed_transactions: u64,
     /// Longest time without a new block while transactions were pending, since the previous
     /// heartbeat. A wait that began before that heartbeat counts from its beginning. Absent if no
     /// transaction was pending.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub longest_wait_ms: Option<u32>,
+    #[serde(
+        rename = "longest_wait_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub longest_wait_for_block_ms: Option<u32>,
 }

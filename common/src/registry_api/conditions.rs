@@ -33,7 +33,8 @@ impl Severity {
 /// Strictness of `axolotl status --check`. The strict check includes the ordinary one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum CheckLevel {
+#[schema(as = CheckLevel)]
+pub enum StatusCheckStrictness {
     /// Passes if the chain serves clients and healing works.
     Check,
     /// Passes if the chain is also ready for the next failure.
@@ -68,7 +69,7 @@ pub struct HealthCondition {
     pub alert_delay_s: u64,
     /// The least strict check that fails because of the condition. Absent if no check fails.
     #[serde(rename = "fails", default, skip_serializing_if = "Option::is_none")]
-    pub first_failing_check_level: Option<CheckLevel>,
+    pub fails_status_check_from: Option<StatusCheckStrictness>,
     /// Name of the condition's Prometheus alert, and of its section in docs/runbooks.md.
     #[serde(rename = "alert", default, skip_serializing_if = "Option::is_none")]
     pub prometheus_alert: Option<String>,
@@ -85,8 +86,8 @@ impl HealthCondition {
     }
 
     /// Returns whether the condition makes `check` fail.
-    pub fn fails(&self, check: CheckLevel) -> bool {
-        self.first_failing_check_level
+    pub fn fails(&self, check: StatusCheckStrictness) -> bool {
+        self.fails_status_check_from
             .is_some_and(|weakest| weakest <= check)
     }
 

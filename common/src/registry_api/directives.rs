@@ -191,7 +191,8 @@ pub struct SignedDirective {
     /// Chain id; 0 before the genesis is formed.
     pub chain_id: u64,
     /// Key of the node to which the directive is addressed.
-    pub to: PublicKey,
+    #[serde(rename = "to")]
+    pub recipient_key: PublicKey,
     /// Sequence number, which also grows across restarts. A node accepts a directive only if its
     /// number is above that of the last one.
     #[serde(rename = "number")]
@@ -218,7 +219,7 @@ impl SignedDirective {
     pub fn signable(&self) -> SignableMessage {
         SignableMessage {
             subject: SignedMessageSubject::Directive(self.chain_id),
-            message_number: self.sequence_number,
+            epoch_or_directive_number: self.sequence_number,
             full_signing_payload: self.sign_bytes(),
         }
     }
@@ -238,7 +239,7 @@ impl SignedDirective {
     pub fn sign_bytes(&self) -> Vec<u8> {
         let content = (
             self.chain_id,
-            &self.to,
+            &self.recipient_key,
             self.sequence_number,
             &self.directive,
         );
@@ -249,7 +250,7 @@ impl SignedDirective {
     pub fn unsigned(chain_id: u64, to: PublicKey, number: u64, directive: Directive) -> Self {
         Self {
             chain_id,
-            to,
+            recipient_key: to,
             sequence_number: number,
             directive,
             signature: Signature::MISSING,
@@ -291,8 +292,8 @@ pub struct ControlAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Notice>,
     /// The node's state in the recovery, if the directive was part of one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recovery: Option<Box<RecoveryAnswer>>,
+    #[serde(rename = "recovery", default, skip_serializing_if = "Option::is_none")]
+    pub recovery_answer: Option<Box<RecoveryAnswer>>,
 }
 
 /// A node's state in a recovery, which the registry's store may lack, and the node's answer to the
@@ -312,10 +313,12 @@ pub struct RecoveryAnswer {
     #[serde(rename = "sealed")]
     pub sealed_epoch: Option<Epoch>,
     /// The staged draft, with the ballot of the directive under which the node staged it.
-    pub staged: Option<StagedDraft>,
+    #[serde(rename = "staged")]
+    pub staged_draft: Option<StagedRecoveryDraft>,
     /// The record of the newest epoch that the node knows, if that epoch is newer than the one in
     /// the directive.
-    pub record: Option<Box<SignedRecord>>,
+    #[serde(rename = "record")]
+    pub newer_epoch_record: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Successor`]: the requested record.
     #[serde(rename = "successor", default, skip_serializing_if = "Option::is_none")]
     pub successor_record: Option<Box<SignedRecord>>,
@@ -323,18 +326,21 @@ pub struct RecoveryAnswer {
     #[serde(rename = "survey")]
     pub seal_preview: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
-    pub statement: Option<Box<SignedSealStatement>>,
+    #[serde(rename = "statement")]
+    pub seal_statement: Option<Box<SignedSealStatement>>,
     /// Sent with `seal_preview` or `statement`: the planned record in the block that the node is
     /// locked on.
     #[serde(rename = "locked", default, skip_serializing_if = "Option::is_none")]
     pub record_in_locked_block: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Stage`]: the node has staged the draft.
-    pub acknowledgement: Option<DraftAcknowledgement>,
+    #[serde(rename = "acknowledgement")]
+    pub draft_acknowledgement: Option<DraftAcknowledgement>,
 }
 
 /// The draft of a recovery record that a node has stored durably.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct StagedDraft {
+#[schema(as = StagedDraft)]
+pub struct StagedRecoveryDraft {
     /// The ballot under which the node staged the draft.
     pub ballot: Ballot,
     /// The draft.
@@ -347,7 +353,8 @@ pub struct SealPreview {
     /// The answer to [`Directive::Seal`], unsigned.
     pub statement: SealStatement,
     /// Why the node would refuse to seal now: as far as it can see, the chain is still alive.
-    pub veto: Option<Notice>,
+    #[serde(rename = "veto")]
+    pub seal_refusal_reason: Option<Notice>,
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ pub struct ConsensusFailure {
     #[serde(default)]
     pub epoch: Epoch,
     /// The height that consensus fails to decide.
-    #[serde(default)]
-    pub height: Height,
+    #[serde(rename = "height", default)]
+    pub undecided_height: Height,
     /// The round that the node has reached at that height.
     #[serde(default)]
     pub round: Round,
@@ -30,6 +30,6 @@ pub struct ConsensusFailure {
     #[serde(default)]
     pub last_commit_age_ms: u64,
     /// Keys of peers that answered a ping within 5 s.
-    #[serde(default)]
-    pub peers: Vec<PublicKey>,
+    #[serde(rename = "peers", default)]
+    pub reachable_peers: Vec<PublicKey>,
 }

@@ -24,14 +24,18 @@ pub struct HistoryFloor {
     pub oldest_block: Height,
     /// Present if every node has `HISTORY_BLOCKS` set. The floor then rises with the head, and
     /// stays at least this many blocks below it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history_blocks: Option<u64>,
+    #[serde(
+        rename = "history_blocks",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub blocks_kept_below_head: Option<u64>,
 }
 
 impl HistoryFloor {
     /// Returns the lowest block that the chain is meant to keep when its head is at `head`.
     pub fn at(self, head: Height) -> Height {
-        let retained_blocks = self.history_blocks.unwrap_or(u64::MAX);
+        let retained_blocks = self.blocks_kept_below_head.unwrap_or(u64::MAX);
         let oldest_retained = Height(head.0.saturating_sub(retained_blocks));
         self.oldest_block.max(oldest_retained)
     }
@@ -40,13 +44,14 @@ impl HistoryFloor {
 /// The offer of a reader: a process that serves old blocks from a backup, or from the data of a
 /// stopped node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct HistoryOffer {
+#[schema(as = HistoryOffer)]
+pub struct OldBlocksOffer {
     /// ID of the reader's process.
     #[serde(rename = "reader")]
-    pub reader_process: ProcessId,
+    pub serving_process_id: ProcessId,
     /// The node whose data the reader serves; absent for a backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<NodeId>,
+    #[serde(rename = "node", default, skip_serializing_if = "Option::is_none")]
+    pub data_source_node: Option<NodeId>,
     /// The blocks that the reader holds with their receipts; absent while it cannot take requests.
     #[serde(rename = "holds", default, skip_serializing_if = "Option::is_none")]
     pub offered_blocks: Option<BlockRanges>,
@@ -55,17 +60,18 @@ pub struct HistoryOffer {
 /// Answer to `POST /history/offers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = HistoryWork)]
-pub struct HistoryOfferResponse {
+pub struct OldBlocksOfferResponse {
     /// Hash of the chain's genesis document.
     pub genesis_hash: Hash,
     /// Height of the chain's genesis block.
-    pub origin: Origin,
+    #[serde(rename = "origin")]
+    pub genesis_height: Origin,
     /// The blocks that no running node holds. Empty if the registry has no use for this reader.
     #[serde(rename = "missing")]
     pub missing_blocks: BlockRanges,
     /// A node's request for the reader to answer. Absent if none arrived in time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request: Option<RelayedBlockRequest>,
+    #[serde(rename = "request", default, skip_serializing_if = "Option::is_none")]
+    pub relayed_block_request: Option<RelayedBlockRequest>,
 }
 
 /// A node's request for blocks, which the registry relays to a reader.
@@ -93,10 +99,11 @@ pub struct StateHistoryReport {
 
 /// How a node retains blocks, in its heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct HistoryReport {
+#[schema(as = HistoryReport)]
+pub struct BlockRetentionReport {
     /// The size budget of the node's data directory, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub budget: Option<DataBudget>,
+    #[serde(rename = "budget", default, skip_serializing_if = "Option::is_none")]
+    pub data_size_budget: Option<DataBudget>,
     /// Whether the node has durably promised to keep every block. It may still be backfilling.
     #[serde(rename = "full_copy")]
     pub keeps_every_block: bool,
@@ -105,10 +112,10 @@ pub struct HistoryReport {
     pub has_damaged_blocks: bool,
 }
 
-impl HistoryReport {
+impl BlockRetentionReport {
     /// Returns the budget, unless the node is a full copy and so ignores it.
     pub fn applied_budget(&self) -> Option<DataBudget> {
-        self.budget.filter(|_| !self.keeps_every_block)
+        self.data_size_budget.filter(|_| !self.keeps_every_block)
     }
 }
 
@@ -138,5 +145,6 @@ impl DataBudget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryLoss {
     /// The lost blocks, as the warning `history_missing` names them.
-    pub blocks: BlockRanges,
+    #[serde(rename = "blocks")]
+    pub lost_blocks: BlockRanges,
 }

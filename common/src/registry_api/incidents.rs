@@ -22,7 +22,8 @@ pub struct Incident {
     /// Code, data and message of that event.
     pub cause: Notice,
     /// The validators that failed.
-    pub nodes: Vec<NodeId>,
+    #[serde(rename = "nodes")]
+    pub failed_nodes: Vec<NodeId>,
     /// The nodes that took their seats, or were started to take them.
     #[serde(rename = "successors")]
     pub replacement_nodes: Vec<NodeId>,
@@ -98,8 +99,12 @@ pub enum Resolution {
 pub struct ClientImpact {
     /// Longest time without a new block while transactions were pending; absent if none were
     /// pending.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub longest_wait_ms: Option<u32>,
+    #[serde(
+        rename = "longest_wait_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub longest_wait_for_block_ms: Option<u32>,
     /// Whether the measurement covers the whole incident. Until then `longest_wait_ms` may grow.
     #[serde(rename = "complete")]
     pub covers_whole_incident: bool,

@@ -14,8 +14,12 @@ pub struct NodeList {
     /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// The lowest block that the chain is meant to keep; absent in releases up to 0.6.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history_floor: Option<HistoryFloor>,
+    #[serde(
+        rename = "history_floor",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub block_retention_floor: Option<HistoryFloor>,
     /// The nodes, keyed by label.
     pub nodes: BTreeMap<NodeId, NodeRoute>,
 }
@@ -36,7 +40,8 @@ pub struct NodeRoute {
     /// Role of the node.
     pub role: Role,
     /// Whether a gateway may send calls and tokens to the node.
-    pub approved: bool,
+    #[serde(rename = "approved")]
+    pub is_approved_for_traffic: bool,
 }
 
 impl From<StatusResponse> for NodeList {
@@ -49,14 +54,15 @@ impl From<StatusResponse> for NodeList {
                 rpc_url: node.rpc_url,
                 public_rpc_url: node.public_rpc_url,
                 role: node.role,
-                approved: node.approved && !node.quarantined,
+                is_approved_for_traffic: node.is_approved_for_seat
+                    && !node.is_excluded_from_gateways,
             };
             (label, route)
         });
 
         Self {
             genesis_hash: status.genesis_hash,
-            history_floor: status.history_floor,
+            block_retention_floor: status.block_retention_floor,
             nodes: nodes.collect(),
         }
     }

@@ -56,7 +56,8 @@ impl ToSchema for ScaleRequest {}
 /// Answer to `POST /scale`, and to draining or deleting a node. The request has been accepted, but
 /// is not completed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PlanResponse {
+#[schema(as = PlanResponse)]
+pub struct AcceptedChangeResponse {
     /// Stable code of the decision.
     pub code: String,
     /// Details of `code`, for programs. Absent if the code has none.

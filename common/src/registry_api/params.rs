@@ -15,11 +15,11 @@ pub struct ParamsStatus {
     /// The parameters of the next block.
     pub in_force: ChainParams,
     /// Parameters that a block has scheduled for a later height.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<ScheduledParams>,
+    #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_params: Option<ScheduledParams>,
     /// A record that changes the parameters, and that no block carries yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pending: Option<PendingParams>,
+    #[serde(rename = "pending", default, skip_serializing_if = "Option::is_none")]
+    pub pending_record: Option<PendingParams>,
     /// Epoch of the last parameter record that a block has carried.
     #[serde(
         rename = "last_epoch",
@@ -54,7 +54,7 @@ pub struct PendingParams {
     pub needs_owner_approval: bool,
     /// If the record needs no approval, the seconds after which validators vote for it without one.
     #[serde(rename = "delay_s")]
-    pub unapproved_delay_s: u64,
+    pub delay_without_approval_s: u64,
 }
 
 impl std::fmt::Display for PendingParams {
@@ -75,13 +75,13 @@ impl std::fmt::Display for PendingParams {
 
         // A record that needs no approval waits for the change delay, which an approval cuts short.
         if !self.needs_approval {
-            if self.unapproved_delay_s == 0 {
+            if self.delay_without_approval_s == 0 {
                 return f.write_str("a block");
             }
             write!(
                 f,
                 "the change delay of {} s, or for ",
-                self.unapproved_delay_s
+                self.delay_without_approval_s
             )?;
         }
         write!(

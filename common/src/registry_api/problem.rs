@@ -1,6 +1,6 @@
 //! Error responses of the registry and the node, as RFC 9457 problem documents.
 //!
-//! The constants are the values of [`Problem::kind`] that programs act on.
+//! The constants are the values of [`Problem::type_uri`] that programs act on.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -40,7 +40,7 @@ pub const FORMING: &str = "/problems/forming";
 pub struct Problem {
     /// URI reference that names the kind of problem.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub type_uri: String,
     /// Short name of the kind of problem.
     pub title: String,
     /// HTTP status.
@@ -56,15 +56,15 @@ pub struct Problem {
     #[serde(deserialize_with = "crate::text::read")]
     pub detail: String,
     /// With `/problems/other-process`: proof that the refusal comes from the authority.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proof: Option<Box<SignedStopOrHoldOrder>>,
+    #[serde(rename = "proof", default, skip_serializing_if = "Option::is_none")]
+    pub signed_stop_order: Option<Box<SignedStopOrNoVoteOrder>>,
 }
 
 /// The authority's signed order to one process of a node. Either the process must shut down because
 /// another process uses its key, or it must not vote because its data is an old copy (a `hold`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = RefusalProof)]
-pub struct SignedStopOrHoldOrder {
+pub struct SignedStopOrNoVoteOrder {
     /// The authority's signature over the chain id, the node's key and the process ID.
     pub signature: Signature,
     /// The appointment of the authority key that signed, unless the genesis names that key.
@@ -95,9 +95,9 @@ impl Problem {
         process: &ProcessId,
     ) -> bool {
         let message = refusal_sign_bytes(chain_id, key, process);
-        self.kind == OTHER_PROCESS
+        self.type_uri == OTHER_PROCESS
             && self
-                .proof
+                .signed_stop_order
                 .as_ref()
                 .is_some_and(|proof| authority.verify(&message, &proof.signature))
     }

@@ -128,7 +128,8 @@ pub struct PastEpochChange {
     /// The epoch that the record began.
     pub epoch: Epoch,
     /// Height of the last block before that epoch.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub last_height_before_epoch: Height,
     /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
     /// Hash of the record.
@@ -141,5 +142,6 @@ pub struct PastEpochChange {
     /// it anchors.
     pub approved_by: Vec<String>,
     /// The record, with all signatures.
-    pub signed: SignedRecord,
+    #[serde(rename = "signed")]
+    pub signed_record: SignedRecord,
 }

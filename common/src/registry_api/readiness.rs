@@ -32,7 +32,8 @@ pub const UNFIT_OLD_COPY: &str = "unfit_old_copy";
 #[schema(as = Halt)]
 pub struct ChainHalt {
     /// Height of the last final block.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub last_block_height: Height,
     /// Time without a new block.
     #[serde(rename = "seconds")]
     pub seconds_without_block: u64,
@@ -46,7 +47,7 @@ impl fmt::Display for ChainHalt {
         write!(
             f,
             "the chain is halted at block {}, with no new block for {} s",
-            self.height, self.seconds_without_block
+            self.last_block_height, self.seconds_without_block
         )?;
         if let Some(advice) = &self.advice {
             write!(f, ": {advice}")?;
@@ -60,8 +61,8 @@ impl fmt::Display for ChainHalt {
 #[schema(as = Readiness)]
 pub struct HealingReadiness {
     /// Present while no blocks are finalised, whatever the cause.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halted: Option<Box<ChainHalt>>,
+    #[serde(rename = "halted", default, skip_serializing_if = "Option::is_none")]
+    pub chain_halt: Option<Box<ChainHalt>>,
     /// Nodes at the head of the chain that have yet to report the latest epoch or proposal.
     #[serde(rename = "lagging", default, skip_serializing_if = "Vec::is_empty")]
     pub nodes_behind_on_epoch: Vec<NodeId>,
@@ -86,7 +87,8 @@ pub struct NodeLossForecast {
     #[serde(rename = "nodes")]
     pub assumed_lost_nodes: Vec<NodeId>,
     /// The effect of their loss on the chain.
-    pub loss: ZoneLossEffect,
+    #[serde(rename = "loss")]
+    pub effect_of_loss: ZoneLossEffect,
     /// Why an operator would be needed, and what the registry cannot know in advance.
     #[serde(rename = "reasons", default, skip_serializing_if = "Vec::is_empty")]
     pub operator_needed_reasons: Vec<Notice>,

@@ -10,7 +10,8 @@ use crate::{authority::Approval, ids::Epoch};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoverRequest {
     /// The epoch in force. The request is refused if it names any other epoch.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub epoch_in_force: Epoch,
     /// Continue the chain although too few validators survive to know every final block. Blocks
     /// that were final may be lost, and the chain records this permanently.
     #[serde(default)]
@@ -64,7 +65,8 @@ pub struct RecoveryStatus {
     /// Phase of the recovery.
     pub phase: RecoveryPhase,
     /// The epoch that lost its quorum.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub epoch_without_quorum: Epoch,
     /// Ballot of the attempt: `<start of the registry>.<attempt>`.
     pub ballot: Option<String>,
     /// Number of validators of that epoch.
@@ -81,7 +83,7 @@ pub struct RecoveryStatus {
     /// How many survivors may lie without making the recovery unsafe. Negative if there are too few
     /// survivors.
     #[serde(rename = "margin")]
-    pub tolerated_liars: i64,
+    pub tolerated_lying_survivors: i64,
     /// What the registry is doing or waiting for.
     pub summary: Notice,
     /// What an operator should do, if anything.

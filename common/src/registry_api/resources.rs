@@ -19,15 +19,15 @@ pub struct NodeResourceUsage {
     #[serde(default)]
     pub disk_id: u32,
     /// Total size of the files in the data directory; 0 if the node does not report it.
-    #[serde(default)]
-    pub data_bytes: u64,
+    #[serde(rename = "data_bytes", default)]
+    pub data_directory_bytes: u64,
     /// Clients' reads since the previous measurement; absent if there were none.
     #[serde(rename = "reads", default, skip_serializing_if = "Option::is_none")]
     pub read_load: Option<ReadLoad>,
     /// Time from a block's proposal to its durable commit, over the last minute. Absent if votes
     /// decided no block in that time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finality: Option<FinalityLatency>,
+    #[serde(rename = "finality", default, skip_serializing_if = "Option::is_none")]
+    pub finality_latency: Option<FinalityLatency>,
 }
 
 /// Time from when a node has a proposed block until the node has durably committed it.
@@ -45,7 +45,8 @@ pub struct FinalityLatency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReadLoad {
     /// Calls per second, rounded.
-    pub per_second: u32,
+    #[serde(rename = "per_second")]
+    pub calls_per_second: u32,
     /// Median response time, in milliseconds.
     pub p50_ms: u32,
     /// 99th percentile of the response time, in milliseconds.

@@ -60,7 +60,8 @@ pub struct ChainSeries {
     pub min_voting_validators: Vec<Option<u64>>,
     /// Longest time without a new block while transactions were pending, in milliseconds; 0 if none
     /// were pending.
-    pub longest_wait_ms: Vec<Option<u64>>,
+    #[serde(rename = "longest_wait_ms")]
+    pub longest_wait_for_block_ms: Vec<Option<u64>>,
     /// Base fee of the head block in wei, to three significant digits.
     #[serde(default)]
     pub base_fee_wei: Vec<Option<u64>>,

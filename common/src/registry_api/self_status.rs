@@ -28,11 +28,11 @@ pub struct NodeSelfStatus {
     /// How often a node has been started on this data directory.
     pub incarnation: u64,
     /// Version of the node's software.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub version: String,
+    #[serde(rename = "version", deserialize_with = "crate::text::read")]
+    pub software_version: String,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(default)]
-    pub versions: SupportedVersions,
+    #[serde(rename = "versions", default)]
+    pub supported_versions: SupportedVersions,
     /// Chain id, once the genesis is known.
     pub chain_id: Option<u64>,
     /// Hash of the genesis document.
@@ -78,28 +78,32 @@ pub struct NodeSelfStatus {
     #[serde(rename = "misbehaving", default, skip_serializing_if = "Vec::is_empty")]
     pub equivocators: Vec<PublicKey>,
     /// Block proposals that this process could not vote for, by proposer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposal_faults: Vec<BlockProposalFaultReport>,
+    #[serde(
+        rename = "proposal_faults",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub block_proposal_faults: Vec<BlockProposalFaultReport>,
     /// Height of the genesis block; omitted when 0.
-    #[serde(default, skip_serializing_if = "Origin::is_zero")]
-    pub origin: Origin,
+    #[serde(rename = "origin", default, skip_serializing_if = "Origin::is_zero")]
+    pub genesis_height: Origin,
     /// The node holds every block from this height up to its head.
     #[serde(default)]
     pub oldest_block: Height,
     /// Lowest height whose state this node can read.
-    #[serde(default)]
-    pub oldest_state: Height,
+    #[serde(rename = "oldest_state", default)]
+    pub oldest_state_height: Height,
     /// Number of stored blocks that are damaged and wait to be fetched again from a peer.
     #[serde(default)]
     pub damaged_blocks: usize,
     /// Whether the node is fetching blocks.
     pub syncing: bool,
     /// Whether a transaction that is sent to the node now would get into a block.
-    #[serde(default)]
-    pub ready: bool,
+    #[serde(rename = "ready", default)]
+    pub is_ready_for_transactions: bool,
     /// Present while this node gets no new blocks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halted: Option<Box<ChainHalt>>,
+    #[serde(rename = "halted", default, skip_serializing_if = "Option::is_none")]
+    pub chain_halt: Option<Box<ChainHalt>>,
     /// Number of connected peers.
     #[serde(rename = "peers")]
     pub peer_count: usize,
@@ -112,11 +116,11 @@ pub struct NodeSelfStatus {
     /// not done so since it started.
     pub last_commit_age_ms: Option<u64>,
     /// The votes that the node has received from each other validator of the epoch.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub votes: Vec<VoteReport>,
+    #[serde(rename = "votes", default, skip_serializing_if = "Vec::is_empty")]
+    pub received_votes: Vec<VoteReport>,
     /// Network latencies to the other validators of the epoch.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub latencies: Vec<LatencyReport>,
+    #[serde(rename = "latencies", default, skip_serializing_if = "Vec::is_empty")]
+    pub validator_latencies: Vec<LatencyReport>,
 }
 
 impl NodeSelfStatus {

@@ -9,8 +9,8 @@ use crate::{crypto::PublicKey, ids::NodeId, tokens::TokenId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRequest {
     /// The only node key that may use the token. If absent, any one key may use it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<PublicKey>,
+    #[serde(rename = "key", default, skip_serializing_if = "Option::is_none")]
+    pub bound_node_key: Option<PublicKey>,
     /// Seconds within which the token must be used; ten years at most.
     #[serde(default = "one_day_s")]
     pub valid_for_s: u64,
@@ -46,7 +46,8 @@ pub struct TokenStatus {
     /// ID of the token. It does not include the secret.
     pub id: TokenId,
     /// The only node key that may use the token, if the token is bound to one.
-    pub key: Option<PublicKey>,
+    #[serde(rename = "key")]
+    pub bound_node_key: Option<PublicKey>,
     /// The time before which the token must be used, RFC 3339.
     pub expires: String,
     /// Label of the node that used the token.

@@ -121,8 +121,8 @@ pub struct UpgradeStatus {
     pub managed_node_count: usize,
     /// The node that is being restarted, or that must vote for a while before the next node is
     /// restarted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<NodeId>,
+    #[serde(rename = "node", default, skip_serializing_if = "Option::is_none")]
+    pub node_being_upgraded: Option<NodeId>,
     /// Why the upgrade was rolled back or halted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<Notice>,
@@ -139,7 +139,7 @@ impl fmt::Display for UpgradeStatus {
         } = self;
 
         write!(f, "{phase}: {upgraded} of {nodes} nodes run {release}")?;
-        if let Some(node) = &self.node {
+        if let Some(node) = &self.node_being_upgraded {
             write!(f, "; current node: {node}")?;
         }
         if let Some(fault) = &self.fault {

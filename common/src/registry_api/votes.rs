@@ -29,7 +29,8 @@ pub struct VoteReport {
     pub validator: PublicKey,
     /// The highest height at which a vote of the validator has arrived, whether for a block or for
     /// nil, and whether directly or relayed.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub last_vote_height: Height,
     /// Age of the validator's last vote. If none has arrived since the node started to watch, the
     /// time since then.
     #[serde(rename = "age_ms")]
@@ -50,7 +51,7 @@ impl VoteReport {
         let is_missing_too_long = self
             .votes_missing_for_ms
             .is_some_and(|ms| Duration::from_millis(ms) >= SILENT_AFTER);
-        let heights_behind = head.0.saturating_sub(self.height.0);
+        let heights_behind = head.0.saturating_sub(self.last_vote_height.0);
         is_missing_too_long && heights_behind >= SILENT_HEIGHTS
     }
 }
@@ -81,7 +82,8 @@ pub struct BlockProposalFaultReport {
     #[serde(rename = "invalid")]
     pub invalid_blocks: u64,
     /// Number of blocks whose execution did not end within their round.
-    pub not_in_time: u64,
+    #[serde(rename = "not_in_time")]
+    pub blocks_not_executed_in_time: u64,
     /// Number of blocks that the proposer signed, but whose contents did not arrive within their
     /// round.
     #[serde(rename = "withheld", default)]
@@ -98,7 +100,8 @@ pub struct ReportedBlockProposalFaults {
     #[serde(rename = "invalid")]
     pub invalid_blocks: u64,
     /// Number of blocks whose execution did not end within their round.
-    pub not_in_time: u64,
+    #[serde(rename = "not_in_time")]
+    pub blocks_not_executed_in_time: u64,
     /// Number of signed blocks whose contents did not arrive within their round.
     #[serde(rename = "withheld", default)]
     pub withheld_blocks: u64,
@@ -114,7 +117,7 @@ impl fmt::Display for ReportedBlockProposalFaults {
             "proposed {} invalid blocks, {} that were not executed in time and {} whose contents did not \
              arrive, reported by {}",
             self.invalid_blocks,
-            self.not_in_time,
+            self.blocks_not_executed_in_time,
             self.withheld_blocks,
             reporters.join(", ")
         )
@@ -124,14 +127,15 @@ impl fmt::Display for ReportedBlockProposalFaults {
 /// Kind of fault that a node can have although its heartbeats arrive on time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum SymptomCode {
+#[schema(as = SymptomCode)]
+pub enum VotingFaultCode {
     /// The node is a validator, but its votes do not reach the others.
     NotVoting,
     /// There is proof that the node signed two conflicting messages.
     Equivocating,
 }
 
-impl SymptomCode {
+impl VotingFaultCode {
     /// Returns the stable code, as in JSON.
     pub const fn code(self) -> &'static str {
         match self {
@@ -141,7 +145,7 @@ impl SymptomCode {
     }
 }
 
-impl fmt::Display for SymptomCode {
+impl fmt::Display for VotingFaultCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotVoting => "not voting",
@@ -153,15 +157,16 @@ impl fmt::Display for SymptomCode {
 /// A fault that a node has although its heartbeats arrive on time, and the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Symptom)]
-pub struct NodeSymptom {
+pub struct NodeVotingFault {
     /// Code of the fault.
-    pub code: SymptomCode,
+    pub code: VotingFaultCode,
     /// The fault as text, for people.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub text: String,
+    #[serde(rename = "text", deserialize_with = "crate::text::read")]
+    pub description: String,
     /// With `not_voting`, the height of the last vote that any reporter received. With
     /// `equivocating`, the height of the conflicting messages.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub last_vote_or_equivocation_height: Height,
     /// With `not_voting`, the age of the last vote. With `equivocating`, the time since the
     /// conflict was reported.
     #[serde(rename = "age_ms")]
@@ -188,7 +193,7 @@ mod tests {
         for (missing_ms, height, head, silent) in table {
             let report = VoteReport {
                 validator: PublicKey([1; 32]),
-                height: Height(height),
+                last_vote_height: Height(height),
                 last_vote_age_ms: 60_000,
                 votes_missing_for_ms: missing_ms,
             };
@@ -198,7 +203,7 @@ mod tests {
 
     #[test]
     fn symptom_codes_equal_their_json_names() {
-        for code in [SymptomCode::NotVoting, SymptomCode::Equivocating] {
+        for code in [VotingFaultCode::NotVoting, VotingFaultCode::Equivocating] {
             assert_eq!(serde_json::to_value(code).unwrap(), code.code());
         }
     }

@@ -27,9 +27,10 @@ pub struct ZoneStatus {
     pub validators: Vec<NodeId>,
     /// Number of voting validators outside this zone.
     #[serde(rename = "left")]
-    pub voters_outside: usize,
+    pub voting_validators_elsewhere: usize,
     /// The effect of the zone's loss on the chain.
-    pub loss: ZoneLossEffect,
+    #[serde(rename = "loss")]
+    pub effect_of_loss: ZoneLossEffect,
     /// Why an operator would be needed, and what the registry cannot know in advance.
     #[serde(rename = "reasons", default, skip_serializing_if = "Vec::is_empty")]
     pub operator_needed_reasons: Vec<Notice>,

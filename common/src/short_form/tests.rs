@@ -82,7 +82,7 @@ fn a_signature_over_a_short_form_with_the_wrong_record_number_is_invalid() {
     let key = KeyPair::from_seed(&[9; 32]);
     let lie = ShortSigningPayload {
         subject: SignedMessageSubject::Record(CHAIN),
-        message_number: 6,
+        epoch_or_directive_number: 6,
         full_payload_digest: record(5).hash(&CHAIN),
     };
     let signature = key.sign(&sign_bytes(domain::SHORT, &lie));

@@ -40,7 +40,7 @@ fn resuming_with_altered_text_or_state_changes_the_hash_and_an_inconsistent_stat
     for (bytes, rest) in [(127, 0), (u64::MAX - 63, 0), (128, 64)] {
         other = HashedPrefix {
             hashed_bytes: bytes,
-            partial_block: vec![0; rest],
+            unhashed_tail: vec![0; rest],
             ..beginning.clone()
         };
         assert_eq!(other.hash_with(&text), None, "{bytes} {rest}");

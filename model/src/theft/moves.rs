@@ -1,6 +1,6 @@
 //! Everything that may happen next.
 
-use axolotl_common::membership::MovedSeats;
+use axolotl_common::membership::SeatChangeCounts;
 
 use super::{Conflict, Contact, Ending, HonestNode, Theft, TheftState};
 use crate::rules::{self, ChangeFacts};
@@ -307,12 +307,12 @@ impl Theft {
         let of_replaced = by == Signer::Thief || !chain.is_appointed;
         let loses = (0..chain.places.len()).filter(|node| has(change.loses, *node));
         let is_free = |node: &usize| change.is_approved || !chain.places[*node].votes();
-        let seats = MovedSeats {
-            gained_count: change.gained(),
-            lost_count: change.lost(),
-            lost_with_approval: loses.clone().filter(|_| change.is_approved).count(),
+        let seats = SeatChangeCounts {
+            joining_validators: change.gained(),
+            leaving_validators: change.lost(),
+            leaving_with_own_approval: loses.clone().filter(|_| change.is_approved).count(),
             // The thief's nodes and dead keys are silent.
-            lost_and_replaceable: loses.filter(is_free).count() + usize::from(change.frees),
+            leaving_without_change_delay: loses.filter(is_free).count() + usize::from(change.frees),
         };
         let votes = |place: &&HonestNode| {
             let facts = ChangeFacts {

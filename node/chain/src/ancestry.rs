@@ -16,7 +16,7 @@ use axolotl_ledger::{Block, BlockError, ChainSpec, Cores, Receipt, Transaction, 
 use super::{
     StorageError, UnverifiedBlock,
     error::RepairFault,
-    follow::{EpochFollower, body_matches_header},
+    follow::{EpochTransitionVerifier, body_matches_header},
 };
 use crate::epochs::is_signed_by_authority;
 
@@ -50,8 +50,8 @@ pub(super) struct AncestryVerifier {
     spec: Arc<ChainSpec>,
     /// The validators of each epoch, with the first height that they governed, in ascending order.
     validator_sets: Vec<(Height, ValidatorSet)>,
-    /// Heights of the blocks that begin epochs. The [`EpochFollower`] has verified their proofs.
-    epoch_block_heights: Vec<u64>,
+    /// Heights of the blocks that begin epochs. The [`EpochTransitionVerifier`] has verified their proofs.
+    epoch_start_heights: Vec<u64>,
     cores: Cores,
     certificates_to_verify: CertificateVerification,
     /// Whether the sender of every transaction is recovered from its signature.
@@ -67,7 +67,7 @@ pub(super) struct VerifiedOldBlock {
     pub(super) hash: B256,
     /// The encoded block, to be written to the block log. `None` if the log already holds the block
     /// with its receipts.
-    pub(super) bytes_to_log: Option<Bytes>,
+    pub(super) encoded_block_to_store: Option<Bytes>,
     pub(super) proof: FinalityProof,
     /// `None` if the source did not have the receipts.
     pub(super) receipts: Option<Vec<Receipt>>,
@@ -77,14 +77,14 @@ impl AncestryVerifier {
     /// Creates a verifier that knows only the first epoch. `follower` must be at the genesis.
     pub(super) fn new(
         spec: Arc<ChainSpec>,
-        follower: &EpochFollower,
+        follower: &EpochTransitionVerifier,
         certificates: CertificateVerification,
     ) -> Self {
         let genesis_validators = ValidatorSet::clone(&follower.tip().head.validators);
         Self {
             validator_sets: vec![(spec.origin().first_block(), genesis_validators)],
             spec,
-            epoch_block_heights: Vec::new(),
+            epoch_start_heights: Vec::new(),
             cores: Cores::available(),
             certificates_to_verify: certificates,
             recovers_senders: false,
@@ -105,11 +105,11 @@ impl AncestryVerifier {
 
     /// Returns the height of the highest known block that begins an epoch.
     pub(super) fn last_epoch_block(&self) -> Option<u64> {
-        self.epoch_block_heights.last().copied()
+        self.epoch_start_heights.last().copied()
     }
 
     /// Adds the epoch that begins with the block that `follower` has just verified.
-    pub(super) fn add_epoch(&mut self, follower: &EpochFollower) {
+    pub(super) fn add_epoch(&mut self, follower: &EpochTransitionVerifier) {
         let head = &follower.tip().head;
 
         // A recovery or forced record changes the validator set between two blocks, so the block
@@ -129,7 +129,7 @@ impl AncestryVerifier {
         let next_validators = ValidatorSet::clone(&head.validators);
         self.validator_sets
             .push((head.height().next(), next_validators));
-        self.epoch_block_heights.push(head.header.number);
+        self.epoch_start_heights.push(head.header.number);
     }
 
     /// Verifies `blocks`, which are in ascending order and end with the parent of `lowest`. Returns
@@ -215,7 +215,7 @@ impl AncestryVerifier {
 
         // If the block begins an epoch, this node may already have verified and stored its finality
         // proof. Use that stored proof rather than the unverified one that was received.
-        let begins_epoch = self.epoch_block_heights.binary_search(&height.0).is_ok();
+        let begins_epoch = self.epoch_start_heights.binary_search(&height.0).is_ok();
         let stored_proof = if begins_epoch {
             local_proof(height)
         } else {
@@ -236,7 +236,7 @@ impl AncestryVerifier {
             has_senders: self.recovers_senders,
             block,
             hash,
-            bytes_to_log: Some(received.block.clone()),
+            encoded_block_to_store: Some(received.block.clone()),
             proof,
         })
     }
@@ -268,7 +268,7 @@ impl AncestryVerifier {
             }
             FinalityProof::Record(signed) => {
                 // This block is final because a signed epoch record names it, not by a commit
-                // certificate. `EpochFollower` has already established whether an epoch begins
+                // certificate. `EpochTransitionVerifier` has already established whether an epoch begins
                 // here, so only the record's signature by the chain's authority is left to verify.
                 let known_sets = self.validator_sets.iter().map(|(_, set)| set);
                 if !begins_epoch

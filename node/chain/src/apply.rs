@@ -156,7 +156,7 @@ impl BlockImporter<'_> {
         execute: impl FnOnce(&B256) -> FinalBlockExecution,
     ) -> Result<ImportOutcome, StorageError> {
         let height = certificate.height;
-        let proven_hash = B256::from(certificate.block.0);
+        let proven_hash = B256::from(certificate.block_hash.0);
         let spec = self.chain.spec();
         if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().validators) {
             return Ok(Err(ImportRejection::Certificate { height, cause: why }));

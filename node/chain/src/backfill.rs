@@ -19,7 +19,7 @@ use super::{
     Chain, SharedChainState, StorageError, UnverifiedBlock,
     ancestry::{AncestryVerifier, CertificateVerification, LowestVerifiedBlock, VerifiedOldBlock},
     error::RepairFault,
-    follow::{EpochFollower, begins_epoch},
+    follow::{EpochTransitionVerifier, begins_epoch},
     priority::at_low_priority,
 };
 
@@ -34,7 +34,7 @@ const MAX_LOGGED_BATCH_BYTES: u64 = 32 << 20;
 #[derive(Debug)]
 pub struct Backfill {
     chain: Chain,
-    ancestry: AncestryVerifier,
+    ancestry_verifier: AncestryVerifier,
     /// The chain's oldest block, as this backfill last read or wrote it.
     oldest_block: LowestVerifiedBlock,
     /// The verified blocks directly below the oldest block that are not written yet, newest first.
@@ -56,11 +56,11 @@ impl Backfill {
         chain: Chain,
         certificates: CertificateVerification,
     ) -> Result<Self, StorageError> {
-        let mut follower = EpochFollower::new(chain.spec().clone());
+        let mut follower = EpochTransitionVerifier::new(chain.spec().clone());
         let mut ancestry = AncestryVerifier::new(chain.spec().clone(), &follower, certificates)
-            .with_senders(chain.shared.layers.store().has_addresses());
+            .with_senders(chain.shared.layered_state.store().has_addresses());
 
-        let base = chain.shared.layers.base();
+        let base = chain.shared.layered_state.base();
         loop {
             let after = ancestry.last_epoch_block().unwrap_or(0);
             let epoch_heights = base.epoch_blocks(after, EPOCH_BLOCKS_PER_LOOKUP)?;
@@ -92,7 +92,7 @@ impl Backfill {
                 parent_hash,
             },
             chain,
-            ancestry,
+            ancestry_verifier: ancestry,
             unwritten_blocks: Vec::new(),
         })
     }
@@ -146,7 +146,7 @@ impl Backfill {
             let must_log_again =
                 begins_epoch(&stored.block.header, &proof) && transactions.is_empty();
             batch.push(VerifiedOldBlock {
-                bytes_to_log: must_log_again.then(|| stored.block.encode().into()),
+                encoded_block_to_store: must_log_again.then(|| stored.block.encode().into()),
                 block: stored.block,
                 has_senders: true,
                 hash: stored.hash,
@@ -209,7 +209,7 @@ impl Backfill {
         let lowest = self.lowest_verified();
 
         let (mut verified_blocks, _) =
-            at_low_priority(|| self.ancestry.verify(lowest, blocks, &local_proof))??;
+            at_low_priority(|| self.ancestry_verifier.verify(lowest, blocks, &local_proof))??;
         self.unwritten_blocks.append(&mut verified_blocks);
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Backfill {
             self.oldest_block.height,
             new_oldest.height,
             &blocks,
-            self.ancestry.certificates(),
+            self.ancestry_verifier.certificates(),
         )?;
         if were_added {
             self.oldest_block = new_oldest;
@@ -286,7 +286,7 @@ fn add_older_blocks(
     let logs_unverified_certificates = certificates == CertificateVerification::Sampled
         && blocks
             .iter()
-            .any(|verified| verified.bytes_to_log.is_some());
+            .any(|verified| verified.encoded_block_to_store.is_some());
     if logs_unverified_certificates {
         marks.note_unverified(expected_oldest)?;
     }
@@ -297,7 +297,7 @@ fn add_older_blocks(
     marks.note_without_receipts(&BlockRanges::from_iter(heights_without_receipts))?;
 
     let mut index_entries = Pending::default();
-    let has_address_index = inner.layers.store().has_addresses();
+    let has_address_index = inner.layered_state.store().has_addresses();
     for verified in blocks {
         let height = verified.block.header.number;
         let transactions = &verified.block.transactions;
@@ -305,9 +305,9 @@ fn add_older_blocks(
         // The block may be indexed already: an earlier backfill may have crashed after indexing it,
         // but before lowering the stored height of the chain's oldest block.
         let is_indexed = inner.block_log.has(Height(height))?
-            && inner.layers.height_of(&verified.hash)? == Some(height);
+            && inner.layered_state.height_of(&verified.hash)? == Some(height);
 
-        if let Some(bytes) = &verified.bytes_to_log {
+        if let Some(bytes) = &verified.encoded_block_to_store {
             let senders: Vec<_> = if verified.has_senders {
                 transactions.iter().map(|tx| tx.sender()).collect()
             } else {

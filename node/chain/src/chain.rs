@@ -89,11 +89,11 @@ impl Chain {
     /// This is above the head if a block was damaged or lost. The node must not vote until its head
     /// is at this height again.
     pub fn logged_height(&self) -> Height {
-        let logged_height = self.shared.logged_height_at_open;
-        let (discarded_epoch, discarded_height) = self.shared.discarded_checkpoint;
+        let logged_height = self.shared.block_log_height_at_open;
+        let (discarded_epoch, discarded_height) = self.shared.highest_discarded_checkpoint;
 
         // A discarded checkpoint shows that this node once reached its height. Ignore that height
-        // once a later epoch has begun: by then the chain has either passed it, or abandoned the
+        // once a later epoch has started: by then the chain has either passed it, or abandoned the
         // checkpoint's blocks.
         if self.head().validators.epoch() > discarded_epoch {
             logged_height
@@ -227,13 +227,13 @@ impl Chain {
 
     /// Returns the lowest height whose state can be read.
     pub fn oldest_state(&self) -> Height {
-        Height(self.shared.layers.oldest_height())
+        Height(self.shared.layered_state.oldest_height())
     }
 
     /// Returns the height of the first state that this node had. It is above the genesis after
     /// state sync or a restore.
     pub fn first_state(&self) -> Height {
-        Height(self.shared.layers.base().first_state()).max(self.origin().height())
+        Height(self.shared.layered_state.base().first_state()).max(self.origin().height())
     }
 
     /// Returns the block at a height; `None` if it is above the head or was pruned.
@@ -277,7 +277,7 @@ impl Chain {
         if *hash == self.shared.genesis_block.hash {
             return Ok(Some(self.origin().height()));
         }
-        let height = self.shared.layers.height_of(hash)?.map(Height);
+        let height = self.shared.layered_state.height_of(hash)?.map(Height);
         Ok(height.filter(|height| *height <= self.head().height()))
     }
 
@@ -373,7 +373,7 @@ impl Chain {
         let oldest = self.oldest_state();
         if height < oldest {
             // Report `NeverHeld` (this node started from a later state, by state sync or a restore)
-            // only while no state has been pruned. Once pruning has begun, the requested state
+            // only while no state has been pruned. Once pruning has started, the requested state
             // would be gone even if the node had held it, so report `Pruned`.
             let first = self.first_state();
             if oldest <= first {
@@ -432,7 +432,7 @@ impl Chain {
         // If the replay at startup stopped at a damaged block, the block log holds blocks above the
         // head. Serve those too: they are final, and may be the last copies anywhere.
         let head = self.head().height();
-        let last_height = head.max(self.shared.logged_height_at_open);
+        let last_height = head.max(self.shared.block_log_height_at_open);
 
         let mut blocks: Vec<RawBlock> = Vec::new();
         let mut total_bytes = 0;
@@ -476,7 +476,7 @@ impl Chain {
         };
         let record = if height <= self.head().height() {
             self.shared.note_if_damaged(read_record())?
-        } else if height <= self.shared.logged_height_at_open {
+        } else if height <= self.shared.block_log_height_at_open {
             // The block is in the log but above the head: final, but not replayed yet. If it is
             // damaged, do not queue it for repair, because catching up fetches it anyway.
             read_record().ok().flatten()
@@ -518,7 +518,7 @@ impl Chain {
 
     /// Returns the sizes of the chain's parts.
     pub fn stats(&self) -> ChainStats {
-        let overlay = self.shared.layers.active_size();
+        let overlay = self.shared.layered_state.active_size();
         let (cached_blocks, cached_bytes) = self.shared.block_cache.lock().usage();
         ChainStats {
             head_height: self.head().header.number,

@@ -45,11 +45,11 @@ pub(super) struct Checkpointer {
     /// Whether a new checkpoint is needed at once, for example by a joiner.
     is_checkpoint_requested: bool,
     /// When a checkpoint was last granted to joiners, and at which height.
-    last_checkpoint_for_joiners: Option<(Instant, Height)>,
+    last_state_sync_checkpoint: Option<(Instant, Height)>,
     /// Percentage of the overlay's size limit at which a checkpoint is due.
-    overlay_due_percent: usize,
+    due_at_percent_of_overlay_limit: usize,
     /// Percentage of the checkpoint interval after which the next checkpoint is due.
-    interval_due_percent: u32,
+    due_at_percent_of_interval: u32,
 }
 
 impl Checkpointer {
@@ -68,9 +68,9 @@ impl Checkpointer {
             interval_started_at: Instant::now(),
             last_checkpoint_height: height,
             is_checkpoint_requested: false,
-            last_checkpoint_for_joiners: None,
-            overlay_due_percent,
-            interval_due_percent,
+            last_state_sync_checkpoint: None,
+            due_at_percent_of_overlay_limit: overlay_due_percent,
+            due_at_percent_of_interval: interval_due_percent,
         }
     }
 
@@ -89,13 +89,13 @@ impl Checkpointer {
         now: Instant,
         interval: Duration,
     ) -> Height {
-        if let Some((granted_at, height)) = self.last_checkpoint_for_joiners
+        if let Some((granted_at, height)) = self.last_state_sync_checkpoint
             && now.saturating_duration_since(granted_at) < interval
         {
             return height;
         }
 
-        self.last_checkpoint_for_joiners = Some((now, head));
+        self.last_state_sync_checkpoint = Some((now, head));
         head
     }
 
@@ -121,7 +121,7 @@ impl Checkpointer {
         self.last_checkpoint_height = height;
         self.interval_started_at = Instant::now();
         self.is_checkpoint_requested = false;
-        self.interval_due_percent = 100;
+        self.due_at_percent_of_interval = 100;
     }
 
     /// Stops the pacing, waits for the writer thread, and returns its result.
@@ -146,8 +146,8 @@ impl Checkpointer {
             return false;
         }
 
-        let due_at_bytes = overlay_limit_bytes / 100 * self.overlay_due_percent;
-        let due_after = options.checkpoint_interval / 100 * self.interval_due_percent;
+        let due_at_bytes = overlay_limit_bytes / 100 * self.due_at_percent_of_overlay_limit;
+        let due_after = options.checkpoint_interval / 100 * self.due_at_percent_of_interval;
         self.is_checkpoint_requested
             || overlay.blocks >= options.blocks_per_checkpoint
             || overlay.bytes >= due_at_bytes
@@ -195,7 +195,7 @@ impl CheckpointScheduler<'_> {
     /// Every error is fatal: the process must end.
     pub fn request(&self, height: Height) -> Result<bool, StorageError> {
         self.shared.ensure_not_failed()?;
-        if self.shared.layers.base().height() >= height.0 {
+        if self.shared.layered_state.base().height() >= height.0 {
             return Ok(true);
         }
 
@@ -214,14 +214,14 @@ impl CheckpointScheduler<'_> {
     pub(super) fn overlay_limit_bytes(&self) -> usize {
         self.shared
             .options
-            .overlay_limit_bytes(self.shared.layers.base().leaves())
+            .overlay_limit_bytes(self.shared.layered_state.base().leaves())
     }
 
     /// Starts a checkpoint if one is due and every applied block is published. Also reports the
     /// error of a writer thread that has finished.
     pub(super) fn start_if_due(&self) -> Result<(), StorageError> {
         let mut checkpointer = self.shared.checkpointer.lock();
-        let overlay = self.shared.layers.active_size();
+        let overlay = self.shared.layered_state.active_size();
         let overlay_limit_bytes = self.overlay_limit_bytes();
         let is_due = checkpointer.is_due(overlay, overlay_limit_bytes, &self.shared.options);
 
@@ -273,7 +273,7 @@ impl CheckpointScheduler<'_> {
         checkpoint: Checkpoint,
         pacing_receiver: mpsc::Receiver<()>,
     ) -> Result<WriterThread, StorageError> {
-        let layers = Arc::clone(&self.shared.layers);
+        let layers = Arc::clone(&self.shared.layered_state);
         let block_log = Arc::clone(&self.shared.block_log);
         let metrics = self.shared.metrics.clone();
 
@@ -308,8 +308,11 @@ impl CheckpointScheduler<'_> {
 
         if let Some((changes, checkpoint)) = self.freeze()? {
             self.shared.block_log.sync_index()?;
-            self.shared.layers.store().commit(&changes, &checkpoint)?;
-            switch_to_new_checkpoint(&self.shared.layers)?;
+            self.shared
+                .layered_state
+                .store()
+                .commit(&changes, &checkpoint)?;
+            switch_to_new_checkpoint(&self.shared.layered_state)?;
             checkpointer.note_checkpoint(checkpoint.height());
         }
         checkpointer.interval_started_at = Instant::now();
@@ -327,7 +330,7 @@ impl CheckpointScheduler<'_> {
         if tip.head.height_and_epoch() != self.shared.head.borrow().height_and_epoch() {
             return Ok(None);
         }
-        let Some(changes) = self.shared.layers.freeze() else {
+        let Some(changes) = self.shared.layered_state.freeze() else {
             return Ok(None);
         };
 
@@ -339,12 +342,12 @@ impl CheckpointScheduler<'_> {
     /// Returns the position from which the next start must scan the block log, given a checkpoint
     /// at this height.
     pub(super) fn log_position(&self, height: Height) -> u64 {
-        if height >= self.shared.logged_height_at_open {
+        if height >= self.shared.block_log_height_at_open {
             self.shared.block_log.end()
         } else {
             // The block log holds blocks above this checkpoint that are not replayed yet. The next
             // start must scan from the same position as this start did, or it would miss them.
-            self.shared.log_scan_start_at_open
+            self.shared.block_log_scan_offset_at_open
         }
     }
 }

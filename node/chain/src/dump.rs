@@ -120,7 +120,7 @@ pub enum DumpProgress {
 
 /// Size of a dumped state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DumpContents {
+pub struct StateDumpCounts {
     /// Number of accounts.
     pub accounts: u64,
     /// Number of storage slots in all accounts.
@@ -140,7 +140,7 @@ pub fn dump_state(
     scratch_dir: &Path,
     out: &mut dyn Write,
     report: &mut dyn FnMut(DumpProgress),
-) -> Result<DumpContents, DumpError> {
+) -> Result<StateDumpCounts, DumpError> {
     let oldest = chain.oldest_block();
     if !chain.origin().is_history_complete(oldest) {
         return Err(DumpError::Pruned {
@@ -156,7 +156,7 @@ pub fn dump_state(
     let preimages =
         replay::collect_preimages(&chain.shared, height, genesis_path, scratch_dir, report)?;
 
-    let total = chain.shared.layers.base().leaves();
+    let total = chain.shared.layered_state.base().leaves();
     let mut report_written = |done: u64| {
         report(DumpProgress::Writing {
             written_entries: done,

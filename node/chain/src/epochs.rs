@@ -40,16 +40,20 @@ impl Head {
             self.previous_validators.as_deref(),
         ) {
             (Some(signed), Some(succeeded)) => Some(DueRecord {
-                signed,
-                succeeded,
-                adopting: voters_of_adopted_block(&spec.chain, validator_sets, &signed.record),
+                signed_record: signed,
+                preceding_validator_set: succeeded,
+                validators_of_adopted_block: voters_of_adopted_block(
+                    &spec.chain,
+                    validator_sets,
+                    &signed.record,
+                ),
             }),
             _ => None,
         };
 
         Governance {
             validators: &self.validators,
-            due: due_record,
+            record_due_in_block: due_record,
         }
     }
 
@@ -69,7 +73,7 @@ pub(super) fn planned_validator_set(spec: &ChainSpec, block: &Block) -> Option<V
 
 /// Returns the validator set that a record defines.
 pub(super) fn validator_set_of(spec: &ChainSpec, record: &EpochRecord) -> ValidatorSet {
-    ValidatorSet::new(&spec.chain, record, spec.genesis.axolotl().quorum)
+    ValidatorSet::new(&spec.chain, record, spec.genesis.axolotl().quorum_rule)
 }
 
 /// Returns the authority generation that a final record proves permanently: the one that the record
@@ -122,7 +126,7 @@ impl Tip {
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
             record_awaiting_next_block: None,
-            last_builder: builder_of(&block.header),
+            block_builder: builder_of(&block.header),
             authority_generation: self.head.authority_generation.max(carried_generation),
         };
         let mut new_tip = Self {
@@ -201,7 +205,7 @@ impl Tip {
             validators: Arc::new(set.clone()),
             previous_validators: None,
             record_awaiting_next_block: None,
-            last_builder: None,
+            block_builder: None,
             authority_generation: 0,
         };
         Self {
@@ -218,10 +222,10 @@ impl Tip {
             hash: head.hash,
             header: head.header.clone(),
             log_position,
-            sets: (*self.validator_sets).clone(),
-            begins: head.previous_validators.is_some(),
-            due: head.record_awaiting_next_block.as_deref().cloned(),
-            generation: head.authority_generation,
+            validator_sets: (*self.validator_sets).clone(),
+            newest_epoch_starts_at_next_block: head.previous_validators.is_some(),
+            record_due_in_next_block: head.record_awaiting_next_block.as_deref().cloned(),
+            authority_generation: head.authority_generation,
         }
     }
 
@@ -230,14 +234,16 @@ impl Tip {
         checkpoint: &Checkpoint,
         proof: Option<FinalityProof>,
     ) -> Result<Self, StorageError> {
-        let mut sets_newest_first = checkpoint.sets.values().rev();
+        let mut sets_newest_first = checkpoint.validator_sets.values().rev();
         let validators = sets_newest_first
             .next()
             .ok_or_else(|| StorageError::fatal(FatalFault::NoValidators))?;
 
         // `previous_validators` is set only at an epoch boundary. `checkpoint.begins` says whether
         // a new epoch begins right after the checkpoint's block.
-        let previous_validators = sets_newest_first.next().filter(|_| checkpoint.begins);
+        let previous_validators = sets_newest_first
+            .next()
+            .filter(|_| checkpoint.newest_epoch_starts_at_next_block);
         let is_genesis = checkpoint.hash == checkpoint.genesis;
 
         let head = Head {
@@ -246,13 +252,13 @@ impl Tip {
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
             validators: Arc::new(validators.clone()),
             previous_validators: previous_validators.cloned().map(Arc::new),
-            record_awaiting_next_block: checkpoint.due.clone().map(Arc::new),
-            last_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
-            authority_generation: checkpoint.generation,
+            record_awaiting_next_block: checkpoint.record_due_in_next_block.clone().map(Arc::new),
+            block_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
+            authority_generation: checkpoint.authority_generation,
         };
         Ok(Self {
             head: Arc::new(head),
-            validator_sets: Arc::new(checkpoint.sets.clone()),
+            validator_sets: Arc::new(checkpoint.validator_sets.clone()),
         })
     }
 }

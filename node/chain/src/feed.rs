@@ -115,12 +115,12 @@ pub struct BlockFeed {
     chain: Chain,
     /// The earlier blocks that begin epochs and are still to be sent. `None` until the first frame
     /// looks them up.
-    unsent_epoch_blocks: Option<VecDeque<Height>>,
+    unsent_epoch_start_heights: Option<VecDeque<Height>>,
     /// The first height of the next frame that follows those opening blocks.
     next_height: Height,
     is_at_head: bool,
     /// Whether each frame is followed by the results of its blocks.
-    includes_receipts: bool,
+    sends_block_results: bool,
 }
 
 impl BlockFeed {
@@ -129,10 +129,10 @@ impl BlockFeed {
         let first_height = from.min(chain.head().height()).max(chain.oldest_block());
         Self {
             chain,
-            unsent_epoch_blocks: None,
+            unsent_epoch_start_heights: None,
             next_height: first_height,
             is_at_head: false,
-            includes_receipts: false,
+            sends_block_results: false,
         }
     }
 
@@ -140,7 +140,7 @@ impl BlockFeed {
     #[must_use]
     pub fn with_results(self, send_results: bool) -> Self {
         Self {
-            includes_receipts: send_results,
+            sends_block_results: send_results,
             ..self
         }
     }
@@ -155,8 +155,8 @@ impl BlockFeed {
     /// # Errors
     /// If a block is damaged, or was pruned meanwhile.
     pub fn next_frame(&mut self) -> Result<Vec<u8>, SnapshotFileError> {
-        if self.unsent_epoch_blocks.is_none() {
-            self.unsent_epoch_blocks = Some(
+        if self.unsent_epoch_start_heights.is_none() {
+            self.unsent_epoch_start_heights = Some(
                 self.chain
                     .epochs()
                     .epoch_blocks_below(self.next_height)?
@@ -167,7 +167,7 @@ impl BlockFeed {
         // The stream opens with the earlier blocks that begin epochs. Their heights are not
         // consecutive, as those within a frame must be, so each gets a frame of its own.
         let opening_height = self
-            .unsent_epoch_blocks
+            .unsent_epoch_start_heights
             .as_mut()
             .and_then(VecDeque::pop_front);
         let (from, max_blocks) = match opening_height {
@@ -185,7 +185,7 @@ impl BlockFeed {
 
         let mut results = Vec::new();
         if opening_height.is_none() {
-            if self.includes_receipts {
+            if self.sends_block_results {
                 // If a block's receipts and revert reasons would exceed the frame's size limit,
                 // leave that block and those after it for the next frame.
                 results = self.read_results(from, blocks.len())?;
@@ -200,7 +200,7 @@ impl BlockFeed {
             blocks: blocks.into_iter().map(Into::into).collect(),
         };
         let mut bytes = frame.encode();
-        if self.includes_receipts {
+        if self.sends_block_results {
             bytes.extend(encode_record(&(RESULTS_TAG, results)));
         }
         Ok(bytes)

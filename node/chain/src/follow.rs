@@ -35,7 +35,7 @@ use super::{
 
 /// Why a block does not follow from those before it. The peer that sent the block is at fault.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum EpochFollowFault {
+pub enum EpochTransitionFault {
     /// The bytes are not a block.
     #[error(transparent)]
     Undecodable(Arc<BlockError>),
@@ -77,7 +77,7 @@ pub enum EpochFollowFault {
     },
 }
 
-impl From<BlockError> for EpochFollowFault {
+impl From<BlockError> for EpochTransitionFault {
     fn from(error: BlockError) -> Self {
         Self::Undecodable(Arc::new(error))
     }
@@ -85,7 +85,7 @@ impl From<BlockError> for EpochFollowFault {
 
 /// Verifies blocks in ascending order, and tracks which validators may prove the next one.
 #[derive(Clone, Debug)]
-pub(crate) struct EpochFollower {
+pub(crate) struct EpochTransitionVerifier {
     spec: Arc<ChainSpec>,
     tip: Tip,
     /// The last block that was followed; `None` at the genesis.
@@ -93,7 +93,7 @@ pub(crate) struct EpochFollower {
     timelines: TimelineAncestry,
 }
 
-impl EpochFollower {
+impl EpochTransitionVerifier {
     /// Starts at the genesis.
     pub(crate) fn new(spec: Arc<ChainSpec>) -> Self {
         let tip = Tip::genesis(&spec);
@@ -122,8 +122,8 @@ impl EpochFollower {
     /// begin an epoch. After an error nothing has changed.
     ///
     /// # Errors
-    /// See [`EpochFollowFault`].
-    pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, EpochFollowFault> {
+    /// See [`EpochTransitionFault`].
+    pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, EpochTransitionFault> {
         let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None)?;
         self.follow_decoded(raw, block)
     }
@@ -133,9 +133,11 @@ impl EpochFollower {
         &mut self,
         raw: &RawBlock,
         block: Block,
-    ) -> Result<Block, EpochFollowFault> {
+    ) -> Result<Block, EpochTransitionFault> {
         if block.transactions_root() != block.header.transactions_root {
-            return Err(EpochFollowFault::BodyMismatch(Height(block.header.number)));
+            return Err(EpochTransitionFault::BodyMismatch(Height(
+                block.header.number,
+            )));
         }
         self.follow_header(raw, block)
     }
@@ -145,11 +147,11 @@ impl EpochFollower {
         &mut self,
         raw: &RawBlock,
         block: Block,
-    ) -> Result<Block, EpochFollowFault> {
+    ) -> Result<Block, EpochTransitionFault> {
         let spec = &self.spec;
         let height = Height(block.header.number);
         if block.header.requests_hash != Some(requests_hash(&block.requests)) {
-            return Err(EpochFollowFault::BodyMismatch(height));
+            return Err(EpochTransitionFault::BodyMismatch(height));
         }
 
         // Update copies of `self.tip` and `self.timelines`, so that a rejected block leaves the
@@ -158,7 +160,7 @@ impl EpochFollower {
         let mut parent_tip = self
             .tip
             .at_parent_of(&block.header)
-            .ok_or(EpochFollowFault::OutOfOrder(height))?;
+            .ok_or(EpochTransitionFault::OutOfOrder(height))?;
 
         // First apply the epoch records that took effect between the parent and this block, because
         // they determine which validators may certify the block.
@@ -173,16 +175,16 @@ impl EpochFollower {
         // validators of its epoch, or an epoch record that declares the block final.
         let hash = block.hash();
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
-            return Err(EpochFollowFault::ProofMismatch(height));
+            return Err(EpochTransitionFault::ProofMismatch(height));
         }
         let validators = &parent_tip.head.validators;
         match &raw.proof {
             FinalityProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, validators)
-                .map_err(|why| EpochFollowFault::Certificate { height, why })?,
+                .map_err(|why| EpochTransitionFault::Certificate { height, why })?,
             FinalityProof::Record(signed) => {
                 if !self.record_takes_effect(&parent_tip, signed, Some(&raw.block), height)? {
-                    return Err(EpochFollowFault::ProofMismatch(height));
+                    return Err(EpochTransitionFault::ProofMismatch(height));
                 }
                 timelines.note_record(&spec.chain, &signed.record);
             }
@@ -195,7 +197,7 @@ impl EpochFollower {
             && signed.record.kind.is_planned()
         {
             check_planned(&spec.chain, &spec.authorities, validators, height, &signed).map_err(
-                |why| EpochFollowFault::Planned {
+                |why| EpochTransitionFault::Planned {
                     height,
                     why: Box::new(why),
                 },
@@ -215,8 +217,11 @@ impl EpochFollower {
     /// Returns the decoded block, and the raw block with the proof and records to be stored.
     ///
     /// # Errors
-    /// See [`EpochFollowFault`].
-    pub(crate) fn end_at(&mut self, raw: &RawBlock) -> Result<(Block, RawBlock), EpochFollowFault> {
+    /// See [`EpochTransitionFault`].
+    pub(crate) fn end_at(
+        &mut self,
+        raw: &RawBlock,
+    ) -> Result<(Block, RawBlock), EpochTransitionFault> {
         let height = raw.proof.height();
         let (records_above, records_below): (Vec<_>, Vec<_>) = raw
             .epoch_records
@@ -233,7 +238,7 @@ impl EpochFollower {
             // is unchecked and may be forged.
             Some(followed) => {
                 if followed.block != raw.block {
-                    return Err(EpochFollowFault::OutOfOrder(height));
+                    return Err(EpochTransitionFault::OutOfOrder(height));
                 }
                 let block = Block::decode(&followed.block, self.spec.chain.id, &|_| None)?;
                 (block, followed)
@@ -267,7 +272,7 @@ impl EpochFollower {
         signed: &SignedRecord,
         adopted_block: Option<&[u8]>,
         height: Height,
-    ) -> Result<bool, EpochFollowFault> {
+    ) -> Result<bool, EpochTransitionFault> {
         let view = tip.view(&self.spec, &|_| None);
         match validate_record(
             &view,
@@ -278,7 +283,7 @@ impl EpochFollower {
             Ok(new_epoch) => Ok(new_epoch.is_some()),
             Err(RecordValidationError::Rejected(why)) => {
                 let why = Box::new(why);
-                Err(EpochFollowFault::Record { height, why })
+                Err(EpochTransitionFault::Record { height, why })
             }
             Err(RecordValidationError::Storage(never)) => match never {},
         }
@@ -288,33 +293,33 @@ impl EpochFollower {
 /// Follows the epochs up to a block without storing anything. State sync does this first, so that
 /// it writes a peer's blocks only after all of them are proven.
 #[derive(Debug)]
-pub struct EpochPrecheck {
-    follower: EpochFollower,
+pub struct EpochWalkDryRun {
+    epoch_verifier: EpochTransitionVerifier,
     /// Hashes of the verified blocks that begin epochs.
-    epoch_block_hashes: Vec<B256>,
+    epoch_start_block_hashes: Vec<B256>,
 }
 
-impl EpochPrecheck {
+impl EpochWalkDryRun {
     /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
         Self {
-            follower: EpochFollower::new(spec),
-            epoch_block_hashes: Vec::new(),
+            epoch_verifier: EpochTransitionVerifier::new(spec),
+            epoch_start_block_hashes: Vec::new(),
         }
     }
 
     /// Returns the height of the last block that was followed.
     pub fn height(&self) -> Height {
-        self.follower.tip().head.height()
+        self.epoch_verifier.tip().head.height()
     }
 
     /// Verifies the next block that begins an epoch.
     ///
     /// # Errors
     /// If the block does not follow from those before it.
-    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochFollowFault> {
-        let block = self.follower.follow(raw)?;
-        self.epoch_block_hashes.push(block.hash());
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochTransitionFault> {
+        let block = self.epoch_verifier.follow(raw)?;
+        self.epoch_start_block_hashes.push(block.hash());
         Ok(())
     }
 
@@ -323,10 +328,10 @@ impl EpochPrecheck {
     ///
     /// # Errors
     /// If the block does not follow from those before it.
-    pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), EpochFollowFault> {
-        let (_, verified) = self.follower.end_at(raw)?;
-        let epoch = verified.vouching_epoch_given(&self.follower.tip().head.validators);
-        Ok((epoch, self.epoch_block_hashes))
+    pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), EpochTransitionFault> {
+        let (_, verified) = self.epoch_verifier.end_at(raw)?;
+        let epoch = verified.vouching_epoch_given(&self.epoch_verifier.tip().head.validators);
+        Ok((epoch, self.epoch_start_block_hashes))
     }
 }
 
@@ -344,7 +349,7 @@ pub(crate) fn body_matches_header(block: &Block) -> bool {
 }
 
 /// Lets a record be validated without executing the block that it adopts. The validators who staged
-/// the record executed that block, and the record names them. The [`EpochFollower`] has already
+/// the record executed that block, and the record names them. The [`EpochTransitionVerifier`] has already
 /// compared the block's body with its header.
 struct NoAdoptedBlockExecution<'a>(&'a ChainSpec);
 
@@ -365,7 +370,7 @@ impl AdoptedBlockExecution for NoAdoptedBlockExecution<'_> {
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         Ok(ExecutedAdoptedBlock {
             execution_result: (),
-            carried_validator_set: read_planned(block)
+            validators_of_record_in_block: read_planned(block)
                 .map(|signed| validator_set_of(self.0, &signed.record)),
         })
     }
@@ -402,7 +407,7 @@ impl Tip {
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
             record_awaiting_next_block: None,
-            last_builder: None,
+            block_builder: None,
             authority_generation: self.head.authority_generation,
         };
         Some(Self {
@@ -421,11 +426,11 @@ impl Tip {
         ChainView {
             chain: &spec.chain,
             authorities: &spec.authorities,
-            head: head.height(),
+            head_height: head.height(),
             head_hash: Hash(head.hash.0),
             validators: &head.validators,
             previous_validators: head.previous_validators.as_deref(),
-            sets: &self.validator_sets,
+            recent_validator_sets: &self.validator_sets,
             block_hash_at,
         }
     }

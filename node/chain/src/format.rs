@@ -18,7 +18,7 @@ pub(super) fn enable_compact_formats_if_allowed(
 ) -> Result<(), StorageError> {
     // Check both the block log and the state store on every call: state sync replaces the store,
     // and the new one may not use the compact format yet.
-    let store = shared.layers.store();
+    let store = shared.layered_state.store();
     let is_already_compact = shared.block_log.compresses() && store.has_short_index();
     if is_already_compact || !allows_compact_formats(shared) {
         return Ok(());
@@ -27,7 +27,10 @@ pub(super) fn enable_compact_formats_if_allowed(
     // Mark the data directory before writing any compact data, so that release 0.5 refuses to open
     // it. That release would otherwise mistake the compact formats for corruption, and replace the
     // state store.
-    shared.options.access.change(|| note_compact(&shared.dir))?;
+    shared
+        .options
+        .disk_access_mode
+        .change(|| note_compact(&shared.dir))?;
     shared.block_log.begin_compressing();
     store.begin_short_index();
     Ok(())
@@ -36,7 +39,7 @@ pub(super) fn enable_compact_formats_if_allowed(
 /// Returns whether release 0.5 can no longer follow the chain, so that no node can go back to it.
 fn allows_compact_formats(shared: &SharedChainState) -> bool {
     let genesis = shared.spec.genesis.axolotl();
-    if genesis.compact_storage || genesis.short_signatures {
+    if genesis.uses_compact_storage || genesis.authority_signs_short_form {
         return true;
     }
     !shared.lacks_state() && has_record_enabled_short_signatures(shared)
@@ -50,13 +53,13 @@ fn has_record_enabled_short_signatures(shared: &SharedChainState) -> bool {
 
     // Chain parameters change only with a new epoch record. If short signatures were already found
     // disabled under the current record, skip reading the state again.
-    let mut forbidding_record = shared.record_forbidding_compact_formats.lock();
+    let mut forbidding_record = shared.no_compact_storage_record_hash.lock();
     if *forbidding_record == Some(record_hash) {
         return false;
     }
 
     let is_enabled = params_schedule(&shared.spec, &shared.state_at(tip.header.number))
-        .map(|schedule| schedule.newest().short_signatures);
+        .map(|schedule| schedule.newest().authority_signs_short_form);
     *forbidding_record = matches!(is_enabled, Ok(false)).then_some(record_hash);
     is_enabled.unwrap_or(false)
 }

@@ -10,8 +10,8 @@ use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Chain, EpochFollowFault, ImportRejection, RawBlock, StorageError, TimelineAncestry, ancestry,
-    follow::EpochFollower, shared::decode_verified_receipts,
+    Chain, EpochTransitionFault, ImportRejection, RawBlock, StorageError, TimelineAncestry,
+    ancestry, follow::EpochTransitionVerifier, shared::decode_verified_receipts,
 };
 
 /// Describes the last block of a backup or a disk, and the epoch after it. Archives store this.
@@ -49,7 +49,7 @@ impl ChainEndSummary {
     pub fn frontier(&self) -> Frontier {
         Frontier::new(self.epoch, self.height)
             .with_hash(self.hash)
-            .with_timeline(self.timelines.current().epoch)
+            .with_timeline(self.timelines.current().first_epoch)
     }
 }
 
@@ -59,7 +59,8 @@ pub struct HeldBlocks {
     /// The oldest block: every block from this height on is held.
     pub oldest_block: Height,
     /// Where the blocks end.
-    pub position: ChainEndSummary,
+    #[serde(rename = "position")]
+    pub chain_end: ChainEndSummary,
 }
 
 impl HeldBlocks {
@@ -70,19 +71,19 @@ impl HeldBlocks {
     pub fn of(chain: &Chain) -> Result<Self, ReplayError> {
         Ok(Self {
             oldest_block: chain.oldest_block(),
-            position: HistoryVerifier::up_to(chain, chain.head().height())?.position(),
+            chain_end: HistoryVerifier::up_to(chain, chain.head().height())?.position(),
         })
     }
 }
 
 /// Verifies blocks by their certificates, without executing them.
 #[derive(Clone, Debug)]
-pub struct HistoryVerifier(pub(crate) EpochFollower);
+pub struct HistoryVerifier(pub(crate) EpochTransitionVerifier);
 
 impl HistoryVerifier {
     /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
-        Self(EpochFollower::new(spec))
+        Self(EpochTransitionVerifier::new(spec))
     }
 
     /// Follows the epochs of a local chain from the genesis up to its block at `head`.
@@ -119,7 +120,7 @@ impl HistoryVerifier {
     ///
     /// # Errors
     /// If the block is not proven to be final on this chain. Nothing has changed then.
-    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochFollowFault> {
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochTransitionFault> {
         // Do not recover the transactions' senders from their signatures. That would be most of the
         // work, and the block's commit certificate already proves the transactions.
         let block = Block::decode_with(&raw.block, |encoded| {
@@ -143,13 +144,13 @@ impl HistoryVerifier {
         &mut self,
         raw: &RawBlock,
         receipts: &[u8],
-    ) -> Result<(), EpochFollowFault> {
+    ) -> Result<(), EpochTransitionFault> {
         let block = ancestry::decode_final_block(self.0.spec(), &raw.block, false)?;
 
         // The receipts of a block without transactions may be stored as no bytes at all.
         let is_empty = block.transactions.is_empty() && receipts.is_empty();
         if !is_empty && decode_verified_receipts(&block, Some(&receipts.to_vec().into())).is_err() {
-            return Err(EpochFollowFault::ReceiptsMismatch(Height(
+            return Err(EpochTransitionFault::ReceiptsMismatch(Height(
                 block.header.number,
             )));
         }
@@ -185,7 +186,7 @@ pub enum ReplayError {
     Missing(Height),
     /// The validators did not finalise a block.
     #[error(transparent)]
-    Unproven(#[from] EpochFollowFault),
+    Unproven(#[from] EpochTransitionFault),
     /// A block cannot be applied to the chain.
     #[error(transparent)]
     Rejected(#[from] ImportRejection),

@@ -29,7 +29,7 @@ pub struct AddressTransactions {
     /// Lowest height from which no transaction is missing.
     pub complete_from_height: Height,
     /// The block height and the index of each transaction.
-    pub positions: Vec<(Height, usize)>,
+    pub heights_and_indexes: Vec<(Height, usize)>,
 }
 
 /// Searches the indexes of transactions, addresses and logs. Returned by [`Chain::indexes`].
@@ -45,7 +45,7 @@ impl ChainIndexes<'_> {
     /// # Errors
     /// When the store fails.
     pub fn possible_positions(&self, hash: &B256) -> Result<Vec<(Height, usize)>, StorageError> {
-        let positions = self.chain.shared.layers.possible_positions(hash)?;
+        let positions = self.chain.shared.layered_state.possible_positions(hash)?;
         let head = self.chain.head().height();
         Ok(positions
             .into_iter()
@@ -113,7 +113,7 @@ impl ChainIndexes<'_> {
         let start = to_stored_position(range.start.max((oldest_block, 0)));
         let end = to_stored_position(range.end.min((above_head, 0)));
 
-        let layers = &self.chain.shared.layers;
+        let layers = &self.chain.shared.layered_state;
         let Some((indexed_from, stored_positions)) =
             layers.transactions_of(address, start..end, order, max_count)?
         else {
@@ -122,7 +122,7 @@ impl ChainIndexes<'_> {
 
         Ok(Some(AddressTransactions {
             complete_from_height: Height(indexed_from).max(oldest_block),
-            positions: stored_positions
+            heights_and_indexes: stored_positions
                 .into_iter()
                 .map(|(height, index)| (Height(height), index as usize))
                 .collect(),
@@ -182,7 +182,7 @@ impl ChainIndexes<'_> {
         terms: &[LogTerm],
         heights: &RangeInclusive<u64>,
     ) -> Result<Vec<u64>, StorageError> {
-        let layers = &self.chain.shared.layers;
+        let layers = &self.chain.shared.layered_state;
         let mut matching = Vec::new();
         for term in terms {
             matching.append(&mut layers.blocks_with_logs(*term, heights.clone())?);

@@ -66,24 +66,24 @@ impl PreviousTrieBranches {
 struct LayerStack {
     tip_height: u64,
     /// Number of blocks in the active layer.
-    active_layer_blocks: u64,
+    active_layer_block_count: u64,
     /// Gas that the blocks in the active layer used.
     active_layer_gas: u64,
     /// Gas that the blocks in the frozen layer used.
     frozen_layer_gas: u64,
     active_layer: Pending,
     frozen_layer: Option<Arc<Pending>>,
-    cached_base: Arc<CachedCheckpointState>,
+    cached_checkpoint_state: Arc<CachedCheckpointState>,
     /// One reverse diff for each block above the base. The last is the tip's.
     reverse_diffs: VecDeque<Arc<Reverse>>,
     /// One entry for each of the newest blocks. The last is the tip's.
-    old_branches: VecDeque<PreviousTrieBranches>,
-    old_branches_bytes: usize,
+    previous_trie_branches: VecDeque<PreviousTrieBranches>,
+    previous_trie_branches_bytes: usize,
 }
 
 impl LayerStack {
     fn base(&self) -> &Arc<Base> {
-        &self.cached_base.base
+        &self.cached_checkpoint_state.checkpoint_state
     }
 
     /// Returns the index of the first entry above `height`, in a queue that has one entry per block
@@ -146,10 +146,10 @@ pub(super) struct OverlaySize {
 pub(super) struct LayeredState {
     /// State sync replaces the store.
     store: RwLock<Arc<StateStore>>,
-    stack: RwLock<LayerStack>,
+    layer_stack: RwLock<LayerStack>,
     /// Held from taking a view of the store until that view is the base, so that an older view
     /// never replaces a newer one.
-    view_order_lock: Mutex<()>,
+    checkpoint_view_update_lock: Mutex<()>,
     trie_cache_bytes: usize,
 }
 
@@ -161,20 +161,20 @@ impl LayeredState {
     ) -> Self {
         let stack = LayerStack {
             tip_height: base.height(),
-            active_layer_blocks: 0,
+            active_layer_block_count: 0,
             active_layer_gas: 0,
             frozen_layer_gas: 0,
             active_layer: Pending::default(),
             frozen_layer: None,
-            cached_base: Arc::new(CachedCheckpointState::new(base, trie_cache_bytes)),
+            cached_checkpoint_state: Arc::new(CachedCheckpointState::new(base, trie_cache_bytes)),
             reverse_diffs: VecDeque::new(),
-            old_branches: VecDeque::new(),
-            old_branches_bytes: 0,
+            previous_trie_branches: VecDeque::new(),
+            previous_trie_branches_bytes: 0,
         };
         Self {
             store: RwLock::new(store.into()),
-            stack: RwLock::new(stack),
-            view_order_lock: Mutex::default(),
+            layer_stack: RwLock::new(stack),
+            checkpoint_view_update_lock: Mutex::default(),
             trie_cache_bytes,
         }
     }
@@ -182,7 +182,7 @@ impl LayeredState {
     /// Keeps other threads from replacing the base. Take this lock before taking the view of the
     /// store that is to become the base.
     pub(super) fn lock_view_order(&self) -> MutexGuard<'_, ()> {
-        self.view_order_lock.lock()
+        self.checkpoint_view_update_lock.lock()
     }
 
     pub(super) fn store(&self) -> Arc<StateStore> {
@@ -194,7 +194,7 @@ impl LayeredState {
     pub(super) fn replace(&self, store: Arc<StateStore>, base: Base) {
         let new_layers = Self::new(store, base, self.trie_cache_bytes);
         let new_store = new_layers.store.into_inner();
-        let new_stack = new_layers.stack.into_inner();
+        let new_stack = new_layers.layer_stack.into_inner();
 
         let mut stack_guard = self.write();
         let mut store_guard = self.store.write();
@@ -224,9 +224,9 @@ impl LayeredState {
         let new_base = if stack.base().leaves() == 0 {
             CachedCheckpointState::new(base, self.trie_cache_bytes)
         } else {
-            stack.cached_base.with_base(base)
+            stack.cached_checkpoint_state.with_base(base)
         };
-        let old_base = std::mem::replace(&mut stack.cached_base, Arc::new(new_base));
+        let old_base = std::mem::replace(&mut stack.cached_checkpoint_state, Arc::new(new_base));
 
         // Release the lock first, so that readers do not wait while the old view is freed.
         drop(stack);
@@ -234,11 +234,11 @@ impl LayeredState {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, LayerStack> {
-        self.stack.read()
+        self.layer_stack.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, LayerStack> {
-        self.stack.write()
+        self.layer_stack.write()
     }
 
     /// Returns the lowest height whose state can be read.
@@ -253,7 +253,7 @@ impl LayeredState {
 
     /// Returns the state at the last complete checkpoint, read through the trie cache.
     pub(super) fn cached_base(&self) -> Arc<CachedCheckpointState> {
-        Arc::clone(&self.read().cached_base)
+        Arc::clone(&self.read().cached_checkpoint_state)
     }
 
     /// Returns the gas that the blocks above the last complete checkpoint used.
@@ -268,7 +268,7 @@ impl LayeredState {
     pub(super) fn active_size(&self) -> OverlaySize {
         let stack = self.read();
         OverlaySize {
-            blocks: stack.active_layer_blocks,
+            blocks: stack.active_layer_block_count,
             bytes: stack.active_layer.bytes,
         }
     }
@@ -296,7 +296,7 @@ impl LayeredState {
 
         let mut stack = self.write();
         stack.tip_height += 1;
-        stack.active_layer_blocks += 1;
+        stack.active_layer_block_count += 1;
         stack.active_layer_gas = stack.active_layer_gas.saturating_add(header.gas_used);
 
         let active = &mut stack.active_layer;
@@ -311,15 +311,17 @@ impl LayeredState {
         }
 
         stack.reverse_diffs.push_back(reverse);
-        stack.old_branches_bytes += old_branches.size_bytes;
-        stack.old_branches.push_back(old_branches);
+        stack.previous_trie_branches_bytes += old_branches.size_bytes;
+        stack.previous_trie_branches.push_back(old_branches);
 
         // Evict the trie branches kept for the oldest blocks until the rest fit the memory limit.
         // The newest block's entry always stays, even if it alone exceeds the limit.
         let mut evicted = Vec::new();
-        while stack.old_branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.old_branches.len() > 1 {
-            if let Some(oldest) = stack.old_branches.pop_front() {
-                stack.old_branches_bytes -= oldest.size_bytes;
+        while stack.previous_trie_branches_bytes > MAX_OLD_BRANCHES_BYTES
+            && stack.previous_trie_branches.len() > 1
+        {
+            if let Some(oldest) = stack.previous_trie_branches.pop_front() {
+                stack.previous_trie_branches_bytes -= oldest.size_bytes;
                 evicted.push(oldest);
             }
         }
@@ -333,12 +335,12 @@ impl LayeredState {
     /// Returns `None` if the active layer has no block, or a checkpoint is being written already.
     pub(super) fn freeze(&self) -> Option<Arc<Pending>> {
         let mut stack = self.write();
-        if stack.frozen_layer.is_some() || stack.active_layer_blocks == 0 {
+        if stack.frozen_layer.is_some() || stack.active_layer_block_count == 0 {
             return None;
         }
 
         let frozen = Arc::new(std::mem::take(&mut stack.active_layer));
-        stack.active_layer_blocks = 0;
+        stack.active_layer_block_count = 0;
         stack.frozen_layer_gas = stack.active_layer_gas;
         stack.active_layer_gas = 0;
         stack.frozen_layer = Some(Arc::clone(&frozen));
@@ -350,7 +352,10 @@ impl LayeredState {
         let checkpoint_height = base.height();
         let (previous_base, frozen) = {
             let stack = self.read();
-            (Arc::clone(&stack.cached_base), stack.frozen_layer.clone())
+            (
+                Arc::clone(&stack.cached_checkpoint_state),
+                stack.frozen_layer.clone(),
+            )
         };
         let frozen = frozen.expect("a checkpoint is written of frozen changes");
 
@@ -367,7 +372,7 @@ impl LayeredState {
         stack.frozen_layer_gas = 0;
         let old_frozen = stack.frozen_layer.take();
         let old_reverse_diffs: Vec<_> = stack.reverse_diffs.drain(..written_blocks).collect();
-        let old_base = std::mem::replace(&mut stack.cached_base, new_base);
+        let old_base = std::mem::replace(&mut stack.cached_checkpoint_state, new_base);
 
         // Release the lock first, so that readers do not wait while the old data is freed.
         drop(stack);
@@ -513,22 +518,22 @@ impl LayeredState {
 
 /// The state at one height.
 #[derive(Clone, Debug)]
-pub(super) struct StateAt {
+pub(super) struct StateAtHeight {
     pub(super) layers: Arc<LayeredState>,
     pub(super) height: u64,
 }
 
-impl StateAt {
+impl StateAtHeight {
     /// Returns whether the trie branches of this state are available, and not only its leaves.
     pub(super) fn has_branches(&self) -> bool {
         let stack = self.layers.read();
         stack
-            .first_index_above(self.height, &stack.old_branches)
+            .first_index_above(self.height, &stack.previous_trie_branches)
             .is_some()
     }
 }
 
-impl FlatState for StateAt {
+impl FlatState for StateAtHeight {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         let stack = self.layers.read();
         if let Some(past) = stack.state_below_base(self.height)? {
@@ -551,7 +556,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         base.account(key)
     }
@@ -575,7 +580,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         base.storage(account, slot)
     }
@@ -589,7 +594,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         base.code(hash)
     }
@@ -620,7 +625,7 @@ impl FlatState for StateAt {
             changes.accounts.extend(diff.accounts.range(lo..=hi));
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         Overlay::new(&*base, &changes).accounts_from(lo, hi, visit)
     }
@@ -657,7 +662,7 @@ impl FlatState for StateAt {
             overwrite_with(diff);
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         let changes = StateDiff {
             storage: BTreeMap::from([(*account, slots)]),
@@ -669,10 +674,10 @@ impl FlatState for StateAt {
     fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
         let stack = self.layers.read();
         let first = stack
-            .first_index_above(self.height, &stack.old_branches)
+            .first_index_above(self.height, &stack.previous_trie_branches)
             .ok_or_else(|| not_retained(self.height))?;
 
-        for old in stack.old_branches.iter().skip(first) {
+        for old in stack.previous_trie_branches.iter().skip(first) {
             if let Some(branch) = old.branches.get(key) {
                 return Ok(branch.clone());
             }
@@ -683,7 +688,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.cached_base);
+        let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
         base.branch(key)
     }

@@ -121,12 +121,12 @@ pub use backfill::Backfill;
 pub use chain::Chain;
 pub use checkpoint::CheckpointScheduler;
 pub use cpu_budget::CpuBudget;
-pub use dump::{DumpContents, DumpError, DumpProgress, dump_state};
+pub use dump::{DumpError, DumpProgress, StateDumpCounts, dump_state};
 pub use error::{
     FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, UnusableStore,
 };
 pub use feed::{BlockFeed, BlockFeedFrame, BlockResults};
-pub use follow::{EpochFollowFault, EpochPrecheck};
+pub use follow::{EpochTransitionFault, EpochWalkDryRun};
 pub use history::{ChainEndSummary, HeldBlocks, HistoryVerifier, ReplayError};
 pub use indexes::{AddressTransactions, ChainIndexes, TransactionLookup};
 pub use lineage::{TrustedBlock, TrustedBlockDescendant};
@@ -134,7 +134,7 @@ pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
 pub use prune::{MIN_RETAINED_BLOCKS, prune_blocks, prune_bytes};
 pub use reader::{BlockReader, LogPosition};
-pub use recovery::{RecordActivation, RecordActivationError, RecoveryRecords, StoredDraft};
+pub use recovery::{RecordActivation, RecordActivationError, RecoveryRecords, StoredRecoveryDraft};
 pub use repair::{BlockRepairs, UnverifiedBlock};
 pub use rewind::rewind_chain;
 pub use scrub::{BlockLogScrub, BlockScrubOutcome};
@@ -147,7 +147,7 @@ pub use snapshot_file::{
     read_snapshot_blocks, verify_epochs, verify_history, verify_snapshot, verify_state,
 };
 pub use state_sync::{
-    EpochWalk, StateSync, StateSyncDownload, StateSyncFault, UnfinishedStateSync,
+    StateSync, StateSyncDownload, StateSyncEpochWalk, StateSyncFault, UnfinishedStateSync,
 };
 pub use succession::{EpochChange, EpochHistory};
 pub use trie_cache::CacheWarmUp;

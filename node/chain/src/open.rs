@@ -38,10 +38,10 @@ use super::{
     epochs::Tip,
     error::{FatalFault, ReplayFault, UnusableStore},
     format::enable_compact_formats_if_allowed,
-    layers::{LayeredState, StateAt},
+    layers::{LayeredState, StateAtHeight},
     metrics::ChainMetrics,
     oldest,
-    records::{DraftStore, RecoveryRecordStore, read_discarded_checkpoint},
+    records::{RecoveryDraftStore, RecoveryRecordStore, read_discarded_checkpoint},
     shared::{MAX_DAMAGED_HEIGHTS, damage_error},
     state_sync::finish_adoption,
 };
@@ -93,12 +93,12 @@ pub(super) fn open(
     mut options: StorageOptions,
     on_progress: &mut dyn FnMut(ReplayProgress),
 ) -> Result<SharedChainState, StorageError> {
-    options.access.create_dir(dir)?;
+    options.disk_access_mode.create_dir(dir)?;
     let mut store_path = finish_adoption(dir, &options)?;
 
     if is_legacy(&store_path)? {
         tracing::info!("migrating the state store by replaying the block log");
-        store_path = set_store_aside(store_path, Replaced::Legacy, options.access)?;
+        store_path = set_store_aside(store_path, Replaced::Legacy, options.disk_access_mode)?;
     }
 
     // While migrating from the legacy store format, always rebuild the state from the block log.
@@ -116,7 +116,8 @@ pub(super) fn open(
                 reason = %why, kept_until_rebuilt = %old_store_path.display(),
                 "the state store is unusable; rebuilding it"
             );
-            let new_store_path = set_store_aside(store_path, Replaced::Unusable, options.access)?;
+            let new_store_path =
+                set_store_aside(store_path, Replaced::Unusable, options.disk_access_mode)?;
             try_open(dir, &new_store_path, &spec, genesis, options, on_progress)
                 .map_err(OpenFailure::after_rebuild)?
         }
@@ -161,7 +162,7 @@ pub(super) fn reopen_from_genesis(
 
 pub(super) fn open_store(path: &Path, options: &StorageOptions) -> Result<StateStore, StoreError> {
     StateStore::open_as(
-        options.access,
+        options.disk_access_mode,
         path,
         options.store_cache_bytes,
         options.state_history,
@@ -179,7 +180,7 @@ fn try_open(
 ) -> Result<SharedChainState, OpenFailure> {
     let store = open_store(store_path, &options)?
         .with_origin(spec.origin())
-        .with_addresses(options.address_index)?;
+        .with_addresses(options.indexes_by_address)?;
     let store_damage = store.found_damage();
 
     // Damage in the store can surface as any error, such as a failed replay. So if the store has
@@ -220,8 +221,8 @@ fn open_with_store(
 
     let checkpoint_height = Height(checkpoint.height());
     let log_options = LogOptions {
-        segment_bytes: options.segment_bytes,
-        access: options.access,
+        segment_bytes: options.block_log_segment_bytes,
+        access: options.disk_access_mode,
         ..BLOCK_LOG_OPTIONS
     };
     let (block_log, log_report) = BlockLog::open(
@@ -241,13 +242,18 @@ fn open_with_store(
         // Drop the read-only view of the store before writing. The store cannot reuse pages that an
         // open view refers to, so its file would grow.
         drop(base);
-        write_genesis(&store, &options.access.scratch_dir(dir), spec, genesis)?
+        write_genesis(
+            &store,
+            &options.disk_access_mode.scratch_dir(dir),
+            spec,
+            genesis,
+        )?
     } else {
         base
     };
     let layers = Arc::new(LayeredState::new(store, base, options.trie_cache_bytes));
 
-    let checkpoint_state = StateAt {
+    let checkpoint_state = StateAtHeight {
         layers: Arc::clone(&layers),
         height: checkpoint_height.0,
     };
@@ -270,11 +276,11 @@ fn open_with_store(
         spec: Arc::clone(spec),
         dir: dir.to_owned(),
         options,
-        layers,
+        layered_state: layers,
         lacks_state: AtomicBool::new(lacks_state),
-        logged_height_at_open: block_log.top(),
-        log_scan_start_at_open: checkpoint.log_position,
-        discarded_checkpoint: read_discarded_checkpoint(dir)?,
+        block_log_height_at_open: block_log.top(),
+        block_log_scan_offset_at_open: checkpoint.log_position,
+        highest_discarded_checkpoint: read_discarded_checkpoint(dir)?,
         damage_last_found_at: Mutex::new((!lost_heights.is_empty()).then(Instant::now)),
         are_replaced_stores_deleted: AtomicBool::new(false),
         block_log: Arc::new(block_log),
@@ -284,15 +290,18 @@ fn open_with_store(
         cores: Cores::available(),
         block_cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
         params_cache: Mutex::default(),
-        record_forbidding_compact_formats: Mutex::default(),
+        no_compact_storage_record_hash: Mutex::default(),
         served_checkpoints: Mutex::default(),
         oldest_block_lock: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),
-        record_store: Mutex::new(RecoveryRecordStore::open(
+        recovery_record_store: Mutex::new(RecoveryRecordStore::open(
             &dir.join("epochs"),
-            options.access,
+            options.disk_access_mode,
         )?),
-        draft_store: Mutex::new(DraftStore::open(&dir.join("staged"), options.access)?),
+        recovery_draft_store: Mutex::new(RecoveryDraftStore::open(
+            &dir.join("staged"),
+            options.disk_access_mode,
+        )?),
         damaged_heights: watch::Sender::new(lost_heights),
         fatal_fault: OnceLock::new(),
         metrics: ChainMetrics::default(),
@@ -396,10 +405,10 @@ pub(super) fn build_state(
         return Ok(());
     }
 
-    let store = shared.layers.store();
+    let store = shared.layered_state.store();
     let base = write_genesis(&store, &shared.dir, &shared.spec, genesis)
         .map_err(OpenFailure::after_rebuild)?;
-    shared.layers.refresh_base(base);
+    shared.layered_state.refresh_base(base);
     shared.mark_state_present();
 
     // Replayed blocks become visible to readers, so they must be on disk first. The log was synced
@@ -457,7 +466,7 @@ fn replay(
     on_progress: &mut dyn FnMut(ReplayProgress),
 ) -> Result<(), StorageError> {
     let first_height = shared.tip().head.height().next();
-    let last_height = shared.logged_height_at_open;
+    let last_height = shared.block_log_height_at_open;
     let total_blocks = last_height.0.saturating_sub(first_height.0 - 1);
     let progress_before = |height: Height| ReplayProgress {
         replayed_blocks: height.0 - first_height.0,
@@ -480,7 +489,7 @@ fn replay(
         enable_compact_formats_if_allowed(shared)?;
 
         // Write checkpoints on the way, to bound the memory of a long replay.
-        let overlay = shared.layers.active_size();
+        let overlay = shared.layered_state.active_size();
         if overlay.bytes >= shared.checkpoints().overlay_limit_bytes()
             || overlay.blocks >= shared.options.blocks_per_checkpoint
         {
@@ -516,7 +525,7 @@ fn read_for_replay(
         Ok(stored) => Ok(Some(stored)),
         Err(error @ StorageError::Damaged { .. }) => {
             tracing::error!(
-                %height, %error, logged = %shared.logged_height_at_open,
+                %height, %error, logged = %shared.block_log_height_at_open,
                 "replay stopped before this block; fetching it from peers, and not voting until the previous height is reached"
             );
             Ok(None)
@@ -553,7 +562,7 @@ fn replay_block(
 
     // A block's revert reasons are written to the log after the block itself. So a crash can leave
     // the last block without them.
-    let has_lost_failures = height == shared.logged_height_at_open
+    let has_lost_failures = height == shared.block_log_height_at_open
         && failures::are_missing(&stored.receipts)
         && shared.block_log.failures(height)?.is_none();
 
@@ -567,7 +576,7 @@ fn replay_block(
     // If a recovery record finalised this block, that record is the block's proof. The block is
     // written first, so a crash may have left the record out of the record store.
     if let Some(signed) = proof.record() {
-        shared.record_store.lock().put_if_absent(signed)?;
+        shared.recovery_record_store.lock().put_if_absent(signed)?;
     }
     shared.apply(executed, proof)
 }
@@ -576,7 +585,7 @@ fn replay_block(
 /// [`Chain::resume_replay`](super::Chain::resume_replay).
 pub(super) fn resume_replay(shared: &SharedChainState) -> Result<bool, StorageError> {
     let old_tip = shared.tip().head;
-    if old_tip.height() >= shared.logged_height_at_open || shared.lacks_state() {
+    if old_tip.height() >= shared.block_log_height_at_open || shared.lacks_state() {
         return Ok(false);
     }
 
@@ -604,7 +613,7 @@ pub(super) fn resume_replay(shared: &SharedChainState) -> Result<bool, StorageEr
 fn activate_stored_records_and_set_head(shared: &SharedChainState) -> Result<(), StorageError> {
     let mut tip = shared.tip();
     for signed in shared
-        .record_store
+        .recovery_record_store
         .lock()
         .at_base(tip.head.height(), usize::MAX)?
     {
@@ -626,7 +635,7 @@ fn restore_carried_record(shared: &SharedChainState, block: &Block) -> Result<()
         && signed.record.kind.takes_effect_between_blocks()
         && tip.is_next_record(&signed.record)
     {
-        shared.record_store.lock().put_if_absent(&signed)?;
+        shared.recovery_record_store.lock().put_if_absent(&signed)?;
         shared.set_tip(tip.after_record(&shared.spec, Arc::new(signed)));
     }
     Ok(())
@@ -635,7 +644,7 @@ fn restore_carried_record(shared: &SharedChainState, block: &Block) -> Result<()
 /// Removes the staged draft if the chain has reached or passed its epoch.
 pub(super) fn clear_obsolete_draft(shared: &SharedChainState) -> Result<(), StorageError> {
     let epoch_in_force = shared.tip().head.validators.epoch();
-    let mut draft_store = shared.draft_store.lock();
+    let mut draft_store = shared.recovery_draft_store.lock();
     match draft_store.get() {
         Some(staged) if staged.draft.number <= epoch_in_force => draft_store.clear(),
         _ => Ok(()),

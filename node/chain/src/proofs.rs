@@ -14,7 +14,7 @@ use axolotl_ledger::{
 };
 use axolotl_storage::state_store::{Base, Changed};
 
-use super::{Chain, StateUnavailable, layers::StateAt};
+use super::{Chain, StateUnavailable, layers::StateAtHeight};
 
 /// Limit on the accounts and slots that may have changed between the last checkpoint and a block
 /// whose tries are computed. Each takes about 30 µs (see the ledger's `state_root` benchmark), so
@@ -89,7 +89,7 @@ impl AccountProof {
     }
 }
 
-impl StateAt {
+impl StateAtHeight {
     /// Calls `read` with this state and its tries, which are computed if necessary.
     pub(super) fn with_tries<T>(
         &self,

@@ -57,7 +57,7 @@ pub fn prune_blocks(
 
     // Use the last complete checkpoint, not one that is still being written: after a crash, the
     // blocks above the complete one are replayed.
-    let checkpoint = chain.shared.layers.base().height();
+    let checkpoint = chain.shared.layered_state.base().height();
     let lowest_served = chain
         .shared
         .served_checkpoints

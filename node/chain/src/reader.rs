@@ -95,7 +95,7 @@ impl BlockReader {
 
         let encoded = EncodedBlock {
             chain: chain.clone(),
-            record,
+            block_log_record: record,
             header,
             hash,
         };
@@ -124,7 +124,9 @@ impl BlockReader {
     pub fn receipts_lost(&self) -> bool {
         match &self.0 {
             DecodedOrEncodedBlock::Decoded(stored) => stored.receipts_lost,
-            DecodedOrEncodedBlock::Encoded(block) => block.record.encoded_receipts().is_none(),
+            DecodedOrEncodedBlock::Encoded(block) => {
+                block.block_log_record.encoded_receipts().is_none()
+            }
         }
     }
 
@@ -150,7 +152,8 @@ impl BlockReader {
                 Ok(stored.block.transactions.get(index).map(|tx| tx.hash()))
             }
             DecodedOrEncodedBlock::Encoded(block) => {
-                let transactions = block.note_if_damaged(encoded_transactions(&block.record))?;
+                let transactions =
+                    block.note_if_damaged(encoded_transactions(&block.block_log_record))?;
                 Ok(transactions.get(index).map(keccak256))
             }
         }
@@ -244,7 +247,7 @@ impl BlockReader {
 #[derive(Debug)]
 struct EncodedBlock {
     chain: Chain,
-    record: BlockRecord,
+    block_log_record: BlockRecord,
     header: Header,
     hash: B256,
 }
@@ -252,17 +255,17 @@ struct EncodedBlock {
 impl EncodedBlock {
     /// Passes the result of decoding a part through, and notes the block for repair if it failed.
     fn note_if_damaged<T>(&self, result: Result<T, RecordFault>) -> Result<T, StorageError> {
-        let result = result.map_err(|why| damage_error(&self.record, why));
+        let result = result.map_err(|why| damage_error(&self.block_log_record, why));
         self.chain.shared.note_if_damaged(result)
     }
 
     fn transaction(&self, index: usize) -> Result<Option<Tx>, RecordFault> {
-        let transactions = encoded_transactions(&self.record)?;
+        let transactions = encoded_transactions(&self.block_log_record)?;
         let Some(encoded) = transactions.get(index) else {
             return Ok(None);
         };
 
-        let tx = match self.record.raw_senders().get(index) {
+        let tx = match self.block_log_record.raw_senders().get(index) {
             Some(sender) => Transaction::from_stored(encoded, Address::new(*sender))?,
             None => Transaction::decode(encoded, self.chain.spec().chain.id)?,
         };
@@ -270,7 +273,7 @@ impl EncodedBlock {
     }
 
     fn encoded_receipts(&self) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
-        split_receipts(self.record.encoded_receipts().unwrap_or_default())
+        split_receipts(self.block_log_record.encoded_receipts().unwrap_or_default())
     }
 
     /// Returns the receipt at an index, and the number of logs before it in the block.
@@ -298,7 +301,12 @@ impl EncodedBlock {
 
     /// Returns why the failed transaction at an index failed, if the reason is stored.
     fn failure(&self, index: usize) -> Result<Option<Failure>, StorageError> {
-        let Some(encoded) = self.chain.shared.block_log.failures(self.record.height())? else {
+        let Some(encoded) = self
+            .chain
+            .shared
+            .block_log
+            .failures(self.block_log_record.height())?
+        else {
             return Ok(None);
         };
 
@@ -315,7 +323,7 @@ impl EncodedBlock {
         &self,
         mut find: impl FnMut(usize, &[u8], &[Log]) -> Option<B>,
     ) -> Result<Option<B>, RecordFault> {
-        let transactions = encoded_transactions(&self.record)?;
+        let transactions = encoded_transactions(&self.block_log_record)?;
         let with_receipts = transactions.into_iter().zip(self.encoded_receipts());
 
         for (index, (encoded_tx, encoded_receipt)) in with_receipts.enumerate() {

@@ -27,7 +27,7 @@ use axolotl_ledger::block::MAX_ENCODED_BYTES;
 use axolotl_storage::Access;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{StorageError, error::FatalFault, recovery::StoredDraft};
+use super::{StorageError, error::FatalFault, recovery::StoredRecoveryDraft};
 
 const RECORD_MAGIC: &[u8; 8] = b"AXEPOCH1";
 const STAGED_MAGIC: &[u8; 8] = b"AXSTAGE1";
@@ -91,8 +91,8 @@ pub(super) fn read_discarded_checkpoint(dir: &Path) -> Result<(Epoch, Height), S
 pub(super) struct RecoveryRecordStore {
     dir: PathBuf,
     /// The base height and the epoch of each stored record.
-    stored_bases_and_epochs: BTreeSet<(Height, Epoch)>,
-    access: Access,
+    stored_base_heights_and_epochs: BTreeSet<(Height, Epoch)>,
+    disk_access_mode: Access,
     /// Records that were added with read-only access, and so exist only in memory.
     unwritten_records: BTreeMap<Epoch, Arc<SignedRecord>>,
     newest_record: Option<Arc<SignedRecord>>,
@@ -103,8 +103,8 @@ impl RecoveryRecordStore {
         access.create_dir(dir)?;
         let mut store = Self {
             dir: dir.to_owned(),
-            stored_bases_and_epochs: BTreeSet::new(),
-            access,
+            stored_base_heights_and_epochs: BTreeSet::new(),
+            disk_access_mode: access,
             unwritten_records: BTreeMap::new(),
             newest_record: None,
         };
@@ -155,7 +155,7 @@ impl RecoveryRecordStore {
 
     fn add_to_index(&mut self, signed: Arc<SignedRecord>) {
         let epoch = signed.record.number;
-        self.stored_bases_and_epochs
+        self.stored_base_heights_and_epochs
             .insert((signed.record.base_height, epoch));
 
         let is_newest = self
@@ -170,7 +170,7 @@ impl RecoveryRecordStore {
     /// Stores a record durably, or only in memory if access is read-only.
     pub(super) fn put(&mut self, signed: &Arc<SignedRecord>) -> Result<(), StorageError> {
         let epoch = signed.record.number;
-        match self.access {
+        match self.disk_access_mode {
             Access::ReadWrite => write_checksummed(&self.path(epoch), RECORD_MAGIC, &**signed)?,
             Access::ReadOnly => {
                 self.unwritten_records.insert(epoch, Arc::clone(signed));
@@ -184,7 +184,7 @@ impl RecoveryRecordStore {
     /// Stores a record that came with a block, unless it is stored already.
     pub(super) fn put_if_absent(&mut self, signed: &SignedRecord) -> Result<(), StorageError> {
         let key = (signed.record.base_height, signed.record.number);
-        if self.stored_bases_and_epochs.contains(&key) {
+        if self.stored_base_heights_and_epochs.contains(&key) {
             return Ok(());
         }
         self.put(&Arc::new(signed.clone()))
@@ -201,7 +201,7 @@ impl RecoveryRecordStore {
         let mut total_bytes = 0;
 
         let keys_with_base = (base, Epoch(0))..=(base, Epoch(u64::MAX));
-        for (_, epoch) in self.stored_bases_and_epochs.range(keys_with_base) {
+        for (_, epoch) in self.stored_base_heights_and_epochs.range(keys_with_base) {
             let Some(signed) = self.read(*epoch)? else {
                 break;
             };
@@ -218,7 +218,7 @@ impl RecoveryRecordStore {
     /// Returns the records whose base is at this height or above, in the order in which they took
     /// effect. Skips damaged records.
     pub(super) fn at_or_above_base(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        self.stored_bases_and_epochs
+        self.stored_base_heights_and_epochs
             .range((base, Epoch(0))..)
             .filter_map(|(_, epoch)| self.read(*epoch).transpose())
             .collect()
@@ -242,7 +242,7 @@ fn epoch_of_file_name(file_name: &str) -> Option<Epoch> {
 
 /// The contents of the file that holds the staged draft.
 #[derive(BorshSerialize, BorshDeserialize)]
-struct StagedDraftFile {
+struct RecoveryDraftFile {
     ballot: Ballot,
     draft: EpochRecord,
     adopted_block: Option<Vec<u8>>,
@@ -250,18 +250,18 @@ struct StagedDraftFile {
 
 /// The staged draft, in memory and on disk.
 #[derive(Debug)]
-pub(super) struct DraftStore {
+pub(super) struct RecoveryDraftStore {
     path: PathBuf,
-    staged: Option<Arc<StoredDraft>>,
-    access: Access,
+    staged_draft: Option<Arc<StoredRecoveryDraft>>,
+    disk_access_mode: Access,
 }
 
-impl DraftStore {
+impl RecoveryDraftStore {
     pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
-        let decode = StagedDraftFile::try_from_slice;
+        let decode = RecoveryDraftFile::try_from_slice;
         let staged = match read_checksummed(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
-            Some(Ok(file)) => Some(Arc::new(StoredDraft {
+            Some(Ok(file)) => Some(Arc::new(StoredRecoveryDraft {
                 ballot: file.ballot,
                 draft: file.draft,
                 adopted_block: file.adopted_block.map(Bytes::from),
@@ -277,32 +277,33 @@ impl DraftStore {
 
         Ok(Self {
             path: path.to_owned(),
-            staged,
-            access,
+            staged_draft: staged,
+            disk_access_mode: access,
         })
     }
 
-    pub(super) fn get(&self) -> Option<Arc<StoredDraft>> {
-        self.staged.clone()
+    pub(super) fn get(&self) -> Option<Arc<StoredRecoveryDraft>> {
+        self.staged_draft.clone()
     }
 
     /// Stores a draft durably, replacing the one that was staged before.
-    pub(super) fn put(&mut self, staged: StoredDraft) -> Result<(), StorageError> {
-        let file = StagedDraftFile {
+    pub(super) fn put(&mut self, staged: StoredRecoveryDraft) -> Result<(), StorageError> {
+        let file = RecoveryDraftFile {
             ballot: staged.ballot,
             draft: staged.draft.clone(),
             adopted_block: staged.adopted_block.as_ref().map(|block| block.to_vec()),
         };
-        self.access
+        self.disk_access_mode
             .change(|| write_checksummed(&self.path, STAGED_MAGIC, &file))?;
-        self.staged = Some(Arc::new(staged));
+        self.staged_draft = Some(Arc::new(staged));
         Ok(())
     }
 
     /// Removes the staged draft, which is obsolete once a record is in force.
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {
-        if self.staged.take().is_some() {
-            self.access.change(|| remove_if_there(&self.path))?;
+        if self.staged_draft.take().is_some() {
+            self.disk_access_mode
+                .change(|| remove_if_there(&self.path))?;
         }
         Ok(())
     }

@@ -39,7 +39,7 @@ pub type RecordActivationError = RecordValidationError<StorageError>;
 
 /// The draft of a record that is not signed yet, as this node has staged it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredDraft {
+pub struct StoredRecoveryDraft {
     /// The ballot of the recovery attempt that had the draft staged.
     pub ballot: Ballot,
     /// The record, without its signature and acknowledgements.
@@ -122,13 +122,13 @@ impl RecoveryRecords<'_> {
     }
 
     /// Returns the staged draft. It survives restarts until a record takes effect.
-    pub fn staged(&self) -> Option<Arc<StoredDraft>> {
-        self.shared.draft_store.lock().get()
+    pub fn staged(&self) -> Option<Arc<StoredRecoveryDraft>> {
+        self.shared.recovery_draft_store.lock().get()
     }
 
     /// Returns the newest recovery or forced record of this chain.
     pub fn newest_record(&self) -> Option<Arc<SignedRecord>> {
-        self.shared.record_store.lock().newest()
+        self.shared.recovery_record_store.lock().newest()
     }
 
     /// Returns the stored recovery, forced and restart records whose base is at this height or
@@ -137,7 +137,10 @@ impl RecoveryRecords<'_> {
     /// # Errors
     /// When the disk fails.
     pub fn records_since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        self.shared.record_store.lock().at_or_above_base(base)
+        self.shared
+            .recovery_record_store
+            .lock()
+            .at_or_above_base(base)
     }
 
     /// Calls `inspect` with the view of the chain at its tip against which records are validated.
@@ -162,7 +165,7 @@ impl RecoveryRecords<'_> {
             .handover
             .as_ref()
             .map(|handover| handover.base_block_hash);
-        let staged = self.shared.draft_store.lock().get();
+        let staged = self.shared.recovery_draft_store.lock().get();
         let staged_block = staged.as_ref().and_then(|staged| {
             let staged_base_hash = staged
                 .draft
@@ -184,8 +187,8 @@ impl RecoveryRecords<'_> {
         };
 
         let signed = Arc::new(signed.clone());
-        let adopts_block = validated.adopted_block.is_some();
-        match validated.adopted_block {
+        let adopts_block = validated.executed_adopted_block.is_some();
+        match validated.executed_adopted_block {
             Some(executed) => {
                 // Write the block to disk before the record. The block's finality proof is the
                 // record itself, so a crash between the two writes loses nothing. In the opposite
@@ -193,11 +196,11 @@ impl RecoveryRecords<'_> {
                 let proof = FinalityProof::Record(Box::new((*signed).clone()));
                 self.shared.log_executed_block(&executed, &proof)?;
                 self.shared.block_log.sync().map_err(StorageError::from)?;
-                self.shared.record_store.lock().put(&signed)?;
+                self.shared.recovery_record_store.lock().put(&signed)?;
                 self.shared.apply(executed, proof)?;
             }
             None => {
-                self.shared.record_store.lock().put(&signed)?;
+                self.shared.recovery_record_store.lock().put(&signed)?;
                 self.shared
                     .set_tip(tip.after_record(&self.shared.spec, Arc::clone(&signed)));
             }
@@ -210,7 +213,7 @@ impl RecoveryRecords<'_> {
             "a record that was not decided by consensus is now in force"
         );
         self.shared.publish()?;
-        self.shared.draft_store.lock().clear()?;
+        self.shared.recovery_draft_store.lock().clear()?;
 
         // If the record finalised a block, `apply` above has put that block into the cache.
         let adopted = if adopts_block {
@@ -230,7 +233,7 @@ impl RecoveryRecords<'_> {
         self.shared.publish()?;
         let staged_ballot = self
             .shared
-            .draft_store
+            .recovery_draft_store
             .lock()
             .get()
             .map(|staged| staged.ballot);
@@ -244,12 +247,18 @@ impl RecoveryRecords<'_> {
         })?;
 
         // The block was executed only to validate it. Activating the record executes it again.
-        let block = validated.adopted_block.map(|executed| executed.bytes);
-        Ok(self.shared.draft_store.lock().put(StoredDraft {
-            ballot,
-            draft: draft.clone(),
-            adopted_block: block,
-        })?)
+        let block = validated
+            .executed_adopted_block
+            .map(|executed| executed.bytes);
+        Ok(self
+            .shared
+            .recovery_draft_store
+            .lock()
+            .put(StoredRecoveryDraft {
+                ballot,
+                draft: draft.clone(),
+                adopted_block: block,
+            })?)
     }
 
     /// Calls `inspect` with the view of the chain at `tip` against which records are validated.
@@ -310,7 +319,7 @@ impl AdoptedBlockExecution for AdoptedBlockExecutor<'_> {
         let planned_set = epochs::planned_validator_set(spec, &executed.block);
         Ok(ExecutedAdoptedBlock {
             execution_result: executed,
-            carried_validator_set: planned_set,
+            validators_of_record_in_block: planned_set,
         })
     }
 }

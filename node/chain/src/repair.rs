@@ -170,7 +170,7 @@ impl BlockRepairs<'_> {
         // exception is a block that was never indexed: state sync stores the blocks that begin
         // epochs, and they are indexed only when the download of older blocks reaches them. For
         // such a block a valid finality proof is enough.
-        let indexed_height = self.chain.shared.layers.height_of(&hash)?;
+        let indexed_height = self.chain.shared.layered_state.height_of(&hash)?;
         let is_expected = match indexed_height {
             Some(indexed_height) => indexed_height == height.0,
             None => height < self.chain.oldest_block() || self.may_never_have_held(height)?,
@@ -381,7 +381,12 @@ impl BlockRepairs<'_> {
         from: ScrubCursor,
         budget_bytes: usize,
     ) -> Result<Option<ScrubCursor>, StorageError> {
-        Ok(self.chain.shared.layers.store().scrub(from, budget_bytes)?)
+        Ok(self
+            .chain
+            .shared
+            .layered_state
+            .store()
+            .scrub(from, budget_bytes)?)
     }
 
     /// Checks that no earlier read has found damage in the state store. Reads nothing itself.
@@ -389,6 +394,6 @@ impl BlockRepairs<'_> {
     /// # Errors
     /// If damage was found. The process must exit, as for [`Self::scrub_store`].
     pub fn check_store(&self) -> Result<(), StorageError> {
-        Ok(self.chain.shared.layers.store().check_damage()?)
+        Ok(self.chain.shared.layered_state.store().check_damage()?)
     }
 }

@@ -21,7 +21,7 @@ use crate::{Chain, GenesisState, HistoryVerifier, StorageError, open};
 /// Unless access is read-only: a running node must never give up a final block.
 pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, StorageError> {
     let shared = &chain.shared;
-    assert_eq!(shared.options.access, Access::ReadOnly);
+    assert_eq!(shared.options.disk_access_mode, Access::ReadOnly);
 
     let heights_with_state = chain.oldest_state().0..chain.head().height().0;
     let last_readable_height = heights_with_state
@@ -48,13 +48,13 @@ pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, Stora
 
     // Commit the earlier state as a checkpoint. With read-only access, no file is changed.
     let tip = history.0.tip().clone();
-    let store = shared.layers.store();
+    let store = shared.layered_state.store();
     let mut pending = Pending::default();
     pending.add(diff);
     store.commit(&pending, &tip.checkpoint(&shared.spec, 0))?;
 
     let (_, base) = store.base()?;
-    shared.layers.replace(store, base);
+    shared.layered_state.replace(store, base);
     shared.head.send_replace(Arc::clone(&tip.head));
     shared.set_tip(tip);
     Ok(chain)

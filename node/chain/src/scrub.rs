@@ -129,7 +129,10 @@ impl BlockLogScrub {
 
         let proof = record.proof().map_err(as_damage)?;
         if let Some(adopting_record) = proof.record() {
-            inner.record_store.lock().put_if_absent(adopting_record)?;
+            inner
+                .recovery_record_store
+                .lock()
+                .put_if_absent(adopting_record)?;
         }
 
         // An epoch record is one of a block's EIP-7685 requests. Most blocks have no requests, and
@@ -142,7 +145,7 @@ impl BlockLogScrub {
         if let Some(signed) = block.record()
             && signed.record.kind.takes_effect_between_blocks()
         {
-            inner.record_store.lock().put_if_absent(&signed)?;
+            inner.recovery_record_store.lock().put_if_absent(&signed)?;
         }
         Ok(())
     }

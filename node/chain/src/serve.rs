@@ -139,13 +139,13 @@ pub(super) struct ServedCheckpoints(Vec<ServedCheckpointView>);
 /// The view of one checkpoint, and the times that decide when it expires.
 #[derive(Debug)]
 struct ServedCheckpointView {
-    base: Arc<Base>,
+    checkpoint_state: Arc<Base>,
     /// The time from which [`SERVED_CHECKPOINT_TTL`] is counted.
     ttl_started_at: Instant,
     /// When any node last asked for this checkpoint.
     last_request_at: Instant,
     /// When an approved node last asked for this checkpoint.
-    last_approved_request_at: Option<Instant>,
+    last_approved_peer_request_at: Option<Instant>,
 }
 
 /// The priority of a node that requests state sync.
@@ -163,13 +163,13 @@ impl ServedCheckpointView {
     fn serve(&mut self, requester: StateSyncPriority, now: Instant) -> Arc<Base> {
         self.last_request_at = now;
         if requester == StateSyncPriority::Approved {
-            self.last_approved_request_at = Some(now);
+            self.last_approved_peer_request_at = Some(now);
         }
-        Arc::clone(&self.base)
+        Arc::clone(&self.checkpoint_state)
     }
 
     fn is_used_by_approved_node(&self, now: Instant) -> bool {
-        self.last_approved_request_at
+        self.last_approved_peer_request_at
             .is_some_and(|requested_at| now - requested_at < IDLE_TIMEOUT)
     }
 }
@@ -203,7 +203,7 @@ impl ServedCheckpoints {
     fn find_view(&mut self, height: Height) -> Option<&mut ServedCheckpointView> {
         self.0
             .iter_mut()
-            .find(|view| view.base.height() == height.0)
+            .find(|view| view.checkpoint_state.height() == height.0)
     }
 
     /// Starts to serve the newest checkpoint to a joiner, and returns its view. Returns `None` if
@@ -239,10 +239,10 @@ impl ServedCheckpoints {
         }
 
         self.0.push(ServedCheckpointView {
-            base: Arc::clone(newest),
+            checkpoint_state: Arc::clone(newest),
             ttl_started_at: now,
             last_request_at: now,
-            last_approved_request_at: None,
+            last_approved_peer_request_at: None,
         });
         self.at(height, requester, now)
     }
@@ -251,7 +251,10 @@ impl ServedCheckpoints {
     /// because its joiners will need them.
     pub(super) fn lowest_height(&mut self, now: Instant) -> Option<Height> {
         self.expire(now);
-        self.0.iter().map(|view| Height(view.base.height())).min()
+        self.0
+            .iter()
+            .map(|view| Height(view.checkpoint_state.height()))
+            .min()
     }
 
     /// Releases the views that are idle or past their time limit. Calling this after each
@@ -287,7 +290,9 @@ pub fn serve_snapshot(
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
 
-        SnapshotRequest::Failures(_) => serve_from(chain, &chain.shared.layers.base(), request),
+        SnapshotRequest::Failures(_) => {
+            serve_from(chain, &chain.shared.layered_state.base(), request)
+        }
 
         SnapshotRequest::Epochs {
             target_height: head,
@@ -325,7 +330,7 @@ fn select_checkpoint(
     }
 
     await_recent_checkpoint(chain)?;
-    let newest = chain.shared.layers.base();
+    let newest = chain.shared.layered_state.base();
     if newest.height() == chain.origin().height().0 {
         // There is no checkpoint above the genesis yet. Request one now, so that the syncing peer's
         // next attempt need not wait for the first periodic checkpoint.
@@ -363,7 +368,7 @@ fn start_checkpoint_if_epoch_has_ended(
 /// Waits a limited time for a newer checkpoint, if the blocks above the last one would take a
 /// joiner long to execute.
 fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
-    let is_stale = || chain.shared.layers.gas_above_base() > MAX_REPLAYED_GAS;
+    let is_stale = || chain.shared.layered_state.gas_above_base() > MAX_REPLAYED_GAS;
     if !is_stale() {
         return Ok(());
     }

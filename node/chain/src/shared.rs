@@ -36,10 +36,10 @@ use super::{
     error::RepairFault,
     follow::begins_epoch,
     format::enable_compact_formats_if_allowed,
-    layers::{LayeredState, StateAt},
+    layers::{LayeredState, StateAtHeight},
     open::{STATE_FILE, decode_stored_block},
     priority::at_low_priority,
-    records::{DraftStore, RecoveryRecordStore},
+    records::{RecoveryDraftStore, RecoveryRecordStore},
     serve::ServedCheckpoints,
 };
 
@@ -54,7 +54,7 @@ pub(super) struct SharedChainState {
     pub(super) dir: PathBuf,
     pub(super) options: StorageOptions,
     pub(super) cores: Cores,
-    pub(super) layers: Arc<LayeredState>,
+    pub(super) layered_state: Arc<LayeredState>,
     /// Whether the state store is empty, because the node waits for the state of a peer.
     pub(super) lacks_state: AtomicBool,
     /// Whether the state stores that were set aside for a rebuild or a migration are all deleted.
@@ -71,14 +71,14 @@ pub(super) struct SharedChainState {
     pub(super) params_cache: Mutex<Option<(B256, ParamsSchedule)>>,
     /// Hash of the epoch record under which the compact formats were last found to be forbidden.
     /// Only another record can allow them, so the state need not be read again until then.
-    pub(super) record_forbidding_compact_formats: Mutex<Option<axolotl_common::Hash>>,
+    pub(super) no_compact_storage_record_hash: Mutex<Option<axolotl_common::Hash>>,
     /// The checkpoints that other nodes are copying by state sync.
     pub(super) served_checkpoints: Mutex<ServedCheckpoints>,
     /// Held while the lowest height with a block changes: by state sync, backfill or pruning.
     pub(super) oldest_block_lock: Mutex<()>,
     pub(super) checkpointer: Mutex<Checkpointer>,
-    pub(super) record_store: Mutex<RecoveryRecordStore>,
-    pub(super) draft_store: Mutex<DraftStore>,
+    pub(super) recovery_record_store: Mutex<RecoveryRecordStore>,
+    pub(super) recovery_draft_store: Mutex<RecoveryDraftStore>,
     /// Heights of the blocks that were found damaged and have not been repaired yet.
     pub(super) damaged_heights: watch::Sender<BTreeSet<Height>>,
     /// The first fatal error. Once it is set, nothing more may be written.
@@ -86,12 +86,12 @@ pub(super) struct SharedChainState {
     pub(super) metrics: ChainMetrics,
     pub(super) genesis_block: Arc<StoredBlock>,
     /// Highest height in the block log when the chain was opened.
-    pub(super) logged_height_at_open: Height,
+    pub(super) block_log_height_at_open: Height,
     /// Position from which the block log was scanned when the chain was opened.
-    pub(super) log_scan_start_at_open: u64,
+    pub(super) block_log_scan_offset_at_open: u64,
     /// Epoch and height of the highest checkpoint that release 0.5 discarded because the block log
     /// had lost its blocks. Both are zero if there was none.
-    pub(super) discarded_checkpoint: (Epoch, Height),
+    pub(super) highest_discarded_checkpoint: (Epoch, Height),
     /// When a damaged or lost block was last found.
     pub(super) damage_last_found_at: Mutex<Option<Instant>>,
 }
@@ -129,9 +129,9 @@ impl SharedChainState {
         self.tip.read().clone()
     }
 
-    pub(super) fn state_at(&self, height: u64) -> StateAt {
-        StateAt {
-            layers: Arc::clone(&self.layers),
+    pub(super) fn state_at(&self, height: u64) -> StateAtHeight {
+        StateAtHeight {
+            layers: Arc::clone(&self.layered_state),
             height,
         }
     }
@@ -262,7 +262,7 @@ impl SharedChainState {
         } = executed;
 
         let begins_epoch = begins_epoch(&block.header, &proof);
-        self.layers
+        self.layered_state
             .apply((hash, &block, &receipts[..], begins_epoch), diff, reverse);
 
         let new_tip = tip.after_block(&self.spec, &block, hash, &proof);
@@ -309,7 +309,7 @@ impl SharedChainState {
         &self,
         write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
     ) -> Result<(), StorageError> {
-        let store = self.layers.store();
+        let store = self.layered_state.store();
 
         // The store allows one writer at a time, and a background checkpoint pauses as it writes.
         // Tell it to finish without pauses, or it would hold up this write.
@@ -318,9 +318,9 @@ impl SharedChainState {
 
         // Give readers a new view of the store that includes this write. The lock keeps a
         // concurrent checkpoint from replacing that view with one that was taken before the write.
-        let _view_order_guard = self.layers.lock_view_order();
+        let _view_order_guard = self.layered_state.lock_view_order();
         let (_, base) = store.base()?;
-        self.layers.refresh_base(base);
+        self.layered_state.refresh_base(base);
         Ok(())
     }
 
@@ -328,7 +328,7 @@ impl SharedChainState {
     /// that was in the log.
     pub(super) fn discard_replaced_state(&self) -> Result<(), StorageError> {
         let required_height = self
-            .logged_height_at_open
+            .block_log_height_at_open
             .max(self.spec.origin().first_block());
         let head_height = self.head.borrow().height();
         if head_height < required_height || self.are_replaced_stores_deleted.load(Ordering::Relaxed)
@@ -336,7 +336,7 @@ impl SharedChainState {
             return Ok(());
         }
 
-        let access = self.options.access;
+        let access = self.options.disk_access_mode;
         let store_path = self.dir.join(STATE_FILE);
         access.change(|| Replaced::Legacy.discard(&store_path))?;
 
@@ -383,7 +383,7 @@ impl SharedChainState {
         let parent_height = Height(height.0 - 1);
         Ok(Some(RawBlock {
             epoch_records: self
-                .record_store
+                .recovery_record_store
                 .lock()
                 .at_base(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
             block: Bytes::copy_from_slice(record.block()),
@@ -399,7 +399,7 @@ impl SharedChainState {
     ) -> Result<Option<RawBlock>, StorageError> {
         let mut block = self.raw_block(height)?;
         let records_above = self
-            .record_store
+            .recovery_record_store
             .lock()
             .at_base(height, MAX_RECORDS_AHEAD_BYTES)?;
 

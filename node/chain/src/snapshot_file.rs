@@ -45,8 +45,8 @@ use self::{
     recorder::SnapshotRecorder,
 };
 use super::{
-    Backfill, Chain, EpochWalk, HistoryVerifier, RawBlock, RepairFault, SnapshotAnswer,
-    SnapshotRequest, StateSyncDownload, StateSyncFault, StorageError, UnverifiedBlock,
+    Backfill, Chain, HistoryVerifier, RawBlock, RepairFault, SnapshotAnswer, SnapshotRequest,
+    StateSyncDownload, StateSyncEpochWalk, StateSyncFault, StorageError, UnverifiedBlock,
     ancestry::CertificateVerification,
 };
 
@@ -124,7 +124,7 @@ pub struct SnapshotContents {
     /// Height of the block whose state the file holds.
     pub height: Height,
     /// Hash of that block.
-    pub block: B256,
+    pub block_hash: B256,
     /// Root of the state.
     pub state_root: B256,
     /// Number of accounts.
@@ -132,7 +132,7 @@ pub struct SnapshotContents {
     /// Number of storage slots in all accounts.
     pub slots: u64,
     /// Number of blocks that begin epochs.
-    pub epoch_block_count: u64,
+    pub epoch_start_block_count: u64,
     /// Number of consecutive blocks, with their receipts, directly below the block at `height`.
     pub older_block_count: u64,
 }
@@ -148,11 +148,11 @@ impl SnapshotContents {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExportProgress {
     /// Height of the block whose state is written.
-    pub height: Height,
+    pub snapshot_height: Height,
     /// How much of the state is written.
-    pub state: Progress,
+    pub state_progress: Progress,
     /// Number of older blocks that are written so far.
-    pub older_blocks: u64,
+    pub written_older_block_count: u64,
 }
 
 /// The first stage of a sink, which follows the epochs up to the target block.
@@ -201,7 +201,7 @@ trait OlderBlockSink {
     fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError>;
 }
 
-impl EpochBlockSink for EpochWalk {
+impl EpochBlockSink for StateSyncEpochWalk {
     type State = StateSyncDownload;
 
     fn height(&self) -> Height {
@@ -308,17 +308,17 @@ fn transfer(
         state_sink.take(&part_request, part)?;
 
         report(ExportProgress {
-            height,
-            state: state_sink.progress(),
-            older_blocks: 0,
+            snapshot_height: height,
+            state_progress: state_sink.progress(),
+            written_older_block_count: 0,
         });
     }
     let complete_state = state_sink.progress();
     let mut counts = SnapshotTotals {
         accounts: complete_state.accounts,
         slots: complete_state.slots,
-        epoch_block_count,
-        older_blocks: 0,
+        epoch_start_block_count: epoch_block_count,
+        older_block_count: 0,
     };
 
     // Transfer the older blocks.
@@ -328,7 +328,7 @@ fn transfer(
         if batch.is_empty() {
             break;
         }
-        counts.older_blocks += batch.len() as u64;
+        counts.older_block_count += batch.len() as u64;
 
         let blocks = with_failures(batch, source.failures()?);
         block_sink.add(&blocks).map_err(|error| match error {
@@ -339,9 +339,9 @@ fn transfer(
         })?;
 
         report(ExportProgress {
-            height,
-            state: complete_state,
-            older_blocks: counts.older_blocks,
+            snapshot_height: height,
+            state_progress: complete_state,
+            written_older_block_count: counts.older_block_count,
         });
     }
     source.end(counts)?;
@@ -350,12 +350,12 @@ fn transfer(
         read_header(&target.block).map_err(|why| StateSyncFault::from(RepairFault::from(why)))?;
     Ok(SnapshotContents {
         height,
-        block: header.hash_slow(),
+        block_hash: header.hash_slow(),
         state_root: header.state_root,
         accounts: counts.accounts,
         slots: counts.slots,
-        epoch_block_count: counts.epoch_block_count,
-        older_block_count: counts.older_blocks,
+        epoch_start_block_count: counts.epoch_start_block_count,
+        older_block_count: counts.older_block_count,
     })
 }
 
@@ -425,7 +425,7 @@ pub fn verify_history(
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, HistoryVerifier), SnapshotFileError> {
     let (contents, proven) = verify_file(spec, file)?;
-    Ok((contents, HistoryVerifier(proven.follower)))
+    Ok((contents, HistoryVerifier(proven.epoch_verifier)))
 }
 
 /// Verifies a file like [`verify_history`], but does not read its older blocks.
@@ -441,13 +441,13 @@ pub fn verify_state(
     let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
     transfer(&mut StateOnlySnapshotSource(source), check, &mut |_| {})?;
-    Ok(HistoryVerifier(proven.follower))
+    Ok(HistoryVerifier(proven.epoch_verifier))
 }
 
 /// Returns how many older blocks a file has according to its last record, or `None` if that record
 /// is missing or damaged.
 pub fn older_blocks_in(file: impl Read + Seek) -> Option<u64> {
-    Some(format::read_totals(file)?.older_blocks)
+    Some(format::read_totals(file)?.older_block_count)
 }
 
 /// Passes the blocks of a file to `on_batch` until that returns `false`: first the block whose
@@ -572,7 +572,7 @@ impl SnapshotFiles<'_> {
     /// discarded then.
     pub fn import(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
         let mut source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
-        let walk = EpochWalk::new(self.chain.clone());
+        let walk = StateSyncEpochWalk::new(self.chain.clone());
         transfer(&mut source, walk, &mut |_| {})
     }
 
@@ -582,7 +582,7 @@ impl SnapshotFiles<'_> {
     /// As [`Self::import`].
     pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
         let source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
-        let walk = EpochWalk::new(self.chain.clone());
+        let walk = StateSyncEpochWalk::new(self.chain.clone());
         transfer(&mut StateOnlySnapshotSource(source), walk, &mut |_| {})
     }
 }

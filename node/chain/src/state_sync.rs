@@ -2,7 +2,7 @@
 //!
 //! The *target block* is the block whose state the peer serves. State sync has three stages:
 //!
-//! 1. [`EpochWalk`] follows the epochs from the genesis up to the target block, and verifies it.
+//! 1. [`StateSyncEpochWalk`] follows the epochs from the genesis up to the target block, and verifies it.
 //! 2. [`StateSyncDownload`] verifies each part of the state against the target block's state root,
 //!    and writes it to the *download store*, a separate file beside the chain's state store.
 //! 3. [`StateSync::adopt`] replaces the chain's state store with the download store.
@@ -41,7 +41,7 @@ use self::writer::StateSyncWriter;
 use super::{
     Chain, RawBlock, SharedChainState, StorageError, StorageOptions,
     error::RepairFault,
-    follow::{EpochFollowFault, EpochFollower, begins_epoch},
+    follow::{EpochTransitionFault, EpochTransitionVerifier, begins_epoch},
     open::{STATE_FILE, clear_obsolete_draft, open_store},
     shared::decode_verified_receipts,
 };
@@ -54,7 +54,7 @@ const DOWNLOAD_FILE: &str = "copy.redb";
 pub enum StateSyncFault {
     /// A block does not follow from the blocks before it. The peer is at fault.
     #[error(transparent)]
-    Follow(#[from] EpochFollowFault),
+    Follow(#[from] EpochTransitionFault),
     /// The receipts do not match the target block. The peer is at fault.
     #[error(transparent)]
     Receipts(#[from] RepairFault),
@@ -92,14 +92,14 @@ impl StateSyncFault {
 
 /// The progress of a download, which is saved in the download store so that it can be resumed.
 #[derive(BorshSerialize, BorshDeserialize)]
-struct SavedDownload {
+struct SavedStateSyncProgress {
     /// Height of the target block.
-    height: u64,
+    target_height: u64,
     /// Hash of the target block.
-    block: [u8; 32],
+    target_block_hash: [u8; 32],
     /// The peer that serves the state.
     peer: Option<PublicKey>,
-    download: Download,
+    state_download: Download,
 }
 
 /// A state sync that an earlier process started and did not finish.
@@ -113,27 +113,27 @@ pub struct UnfinishedStateSync {
 
 /// Follows the epochs up to the target block of a state sync, and logs the blocks that begin them.
 #[derive(Debug)]
-pub struct EpochWalk {
+pub struct StateSyncEpochWalk {
     chain: Chain,
-    follower: EpochFollower,
+    epoch_verifier: EpochTransitionVerifier,
     /// Heights of the verified blocks that begin epochs.
-    epoch_block_heights: Vec<u64>,
+    epoch_start_heights: Vec<u64>,
     /// The hashes that the blocks which begin epochs must have, if they are known in advance.
-    expected_epoch_block_hashes: Option<Vec<B256>>,
+    expected_epoch_start_hashes: Option<Vec<B256>>,
     /// The peer that serves the state.
     serving_peer: Option<PublicKey>,
     /// The oldest epoch that may prove the target block.
     oldest_acceptable_epoch: Epoch,
 }
 
-impl EpochWalk {
+impl StateSyncEpochWalk {
     /// Starts a walk at the genesis.
     pub fn new(chain: Chain) -> Self {
         Self {
-            follower: EpochFollower::new(chain.spec().clone()),
+            epoch_verifier: EpochTransitionVerifier::new(chain.spec().clone()),
             chain,
-            epoch_block_heights: Vec::new(),
-            expected_epoch_block_hashes: None,
+            epoch_start_heights: Vec::new(),
+            expected_epoch_start_hashes: None,
             serving_peer: None,
             oldest_acceptable_epoch: Epoch(0),
         }
@@ -150,18 +150,18 @@ impl EpochWalk {
         }
     }
 
-    /// Restricts the walk to the blocks that an [`EpochPrecheck`](super::EpochPrecheck) has
+    /// Restricts the walk to the blocks that an [`EpochWalkDryRun`](super::EpochWalkDryRun) has
     /// verified.
     pub fn with_expected_blocks(self, block_hashes: Vec<B256>) -> Self {
         Self {
-            expected_epoch_block_hashes: Some(block_hashes),
+            expected_epoch_start_hashes: Some(block_hashes),
             ..self
         }
     }
 
     /// Returns the height of the last block that was followed.
     pub fn height(&self) -> Height {
-        self.follower.tip().head.height()
+        self.epoch_verifier.tip().head.height()
     }
 
     /// Verifies the next block that begins an epoch, and logs it: nodes that later sync from this
@@ -170,15 +170,15 @@ impl EpochWalk {
     /// # Errors
     /// If the block does not follow, conflicts with one of this node's blocks, or the disk fails.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), StateSyncFault> {
-        let block = self.follower.follow(raw)?;
-        if let Some(expected_hashes) = &self.expected_epoch_block_hashes
-            && expected_hashes.get(self.epoch_block_heights.len()) != Some(&block.hash())
+        let block = self.epoch_verifier.follow(raw)?;
+        if let Some(expected_hashes) = &self.expected_epoch_start_hashes
+            && expected_hashes.get(self.epoch_start_heights.len()) != Some(&block.hash())
         {
-            return Err(EpochFollowFault::OutOfOrder(Height(block.header.number)).into());
+            return Err(EpochTransitionFault::OutOfOrder(Height(block.header.number)).into());
         }
 
         self.chain.state_sync().log_epoch_block(raw, &block)?;
-        self.epoch_block_heights.push(block.header.number);
+        self.epoch_start_heights.push(block.header.number);
         Ok(())
     }
 
@@ -192,10 +192,10 @@ impl EpochWalk {
         target: &RawBlock,
         encoded_receipts: Option<&Bytes>,
     ) -> Result<StateSyncDownload, StateSyncFault> {
-        let (block, raw) = self.follower.end_at(target)?;
+        let (block, raw) = self.epoch_verifier.end_at(target)?;
         let height = block.header.number;
 
-        let epoch = raw.vouching_epoch_given(&self.follower.tip().head.validators);
+        let epoch = raw.vouching_epoch_given(&self.epoch_verifier.tip().head.validators);
         if epoch < self.oldest_acceptable_epoch {
             return Err(StateSyncFault::OldEpoch {
                 height: Height(height),
@@ -207,9 +207,9 @@ impl EpochWalk {
         // The block whose state is downloaded may itself begin an epoch. Add it to the list of such
         // blocks, unless `follow` already has.
         if begins_epoch(&block.header, &raw.proof)
-            && self.epoch_block_heights.last() != Some(&height)
+            && self.epoch_start_heights.last() != Some(&height)
         {
-            self.epoch_block_heights.push(height);
+            self.epoch_start_heights.push(height);
         }
 
         // `None` would mark the receipts as lost. For a block without transactions they are known
@@ -221,16 +221,16 @@ impl EpochWalk {
 
         let path = self.chain.shared.dir.join(DOWNLOAD_FILE);
         let (store, download) = self.chain.state_sync().open_download(&path, &block)?;
-        let batch_bytes = self.chain.shared.options.copy_batch_bytes;
+        let batch_bytes = self.chain.shared.options.state_sync_batch_bytes;
         Ok(StateSyncDownload {
-            walk: self,
-            receipts,
-            block,
-            raw,
-            epoch,
-            path,
+            finished_epoch_walk: self,
+            target_block_receipts: receipts,
+            target_block: block,
+            encoded_target_block: raw,
+            target_block_epoch: epoch,
+            download_store_path: path,
             writer: StateSyncWriter::new(store, batch_bytes),
-            download,
+            state_download: download,
         })
     }
 }
@@ -239,70 +239,70 @@ impl EpochWalk {
 #[derive(Debug)]
 pub struct StateSyncDownload {
     /// The finished walk, whose tip is the target block.
-    walk: EpochWalk,
+    finished_epoch_walk: StateSyncEpochWalk,
     /// The target block.
-    block: Block,
+    target_block: Block,
     /// The encoded target block, with its verified proof and records.
-    raw: RawBlock,
+    encoded_target_block: RawBlock,
     /// The newest epoch that proves the target block.
-    epoch: Epoch,
+    target_block_epoch: Epoch,
     /// The target block's receipts; `None` if the source has lost them.
-    receipts: Option<Vec<Receipt>>,
+    target_block_receipts: Option<Vec<Receipt>>,
     /// Path of the download store.
-    path: PathBuf,
+    download_store_path: PathBuf,
     writer: StateSyncWriter,
-    download: Download,
+    state_download: Download,
 }
 
 impl StateSyncDownload {
     /// Returns the chain that will adopt the state.
     pub(super) fn chain(&self) -> &Chain {
-        &self.walk.chain
+        &self.finished_epoch_walk.chain
     }
 
     /// Returns the height of the target block.
     pub fn height(&self) -> Height {
-        Height(self.block.header.number)
+        Height(self.target_block.header.number)
     }
 
     /// Attaches the target block's encoded [`failures`] to its receipts, if they match them.
     pub fn add_failures(&mut self, encoded: &[u8]) {
-        if let Some(receipts) = &mut self.receipts {
+        if let Some(receipts) = &mut self.target_block_receipts {
             failures::attach(receipts, encoded);
         }
     }
 
     /// Returns the newest epoch that proves the target block.
     pub fn epoch(&self) -> Epoch {
-        self.epoch
+        self.target_block_epoch
     }
 
     /// Returns how much of the state has arrived.
     pub fn progress(&self) -> Progress {
-        self.download.progress()
+        self.state_download.progress()
     }
 
     /// Returns whether the whole state has arrived.
     pub fn is_complete(&self) -> bool {
-        self.download.is_complete()
+        self.state_download.is_complete()
     }
 
     /// Returns the next part to request. The request stays open until it is passed to
     /// [`StateSyncDownload::take`] or [`StateSyncDownload::requeue`].
     pub fn next_request(&mut self) -> Option<PartRequest> {
-        self.download.next_request()
+        self.state_download.next_request()
     }
 
     /// Returns the next request together with the check of its answer, so that the caller can
     /// verify the answer on another thread before it [accepts](Self::accept) it.
     pub fn next_check(&mut self) -> Option<PartCheck> {
-        let request = self.download.next_request()?;
-        self.download.check(&request)
+        let request = self.state_download.next_request()?;
+        self.state_download.check(&request)
     }
 
     /// Returns a request to the queue, because it got no valid answer.
     pub fn requeue(&mut self, request: PartRequest) {
-        self.download.give_back(request);
+        self.state_download.give_back(request);
     }
 
     /// Verifies an answer and accepts it. Ignores an answer to a request that is not open.
@@ -311,7 +311,7 @@ impl StateSyncDownload {
     /// If the answer is invalid, which leaves the request open; and as
     /// [`StateSyncDownload::accept`].
     pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
-        if let Some(check) = self.download.check(request) {
+        if let Some(check) = self.state_download.check(request) {
             self.accept(check.verify(part)?)?;
         }
         Ok(())
@@ -335,7 +335,7 @@ impl StateSyncDownload {
                     false
                 })
         };
-        let diff = self.download.accept(part, &has_code);
+        let diff = self.state_download.accept(part, &has_code);
 
         // Drop the read-only view of the store before writing. The store cannot reuse pages that an
         // open view refers to, so its file would grow.
@@ -362,11 +362,11 @@ impl StateSyncDownload {
 
     /// Starts to write the next batch of parts, together with the current progress.
     fn start_write(&mut self) -> Result<(), StorageError> {
-        let saved = SavedDownload {
-            height: self.block.header.number,
-            block: self.block.hash().0,
-            peer: self.walk.serving_peer,
-            download: self.download.clone(),
+        let saved = SavedStateSyncProgress {
+            target_height: self.target_block.header.number,
+            target_block_hash: self.target_block.hash().0,
+            peer: self.finished_epoch_walk.serving_peer,
+            state_download: self.state_download.clone(),
         };
         let progress = borsh::to_vec(&saved).expect("writing to a Vec does not fail");
         self.writer.start_batch(progress)
@@ -390,7 +390,7 @@ impl StateSync<'_> {
 
         let (_, saved) = self.open_saved_download(&path)?;
         Some(UnfinishedStateSync {
-            height: Height(saved.height),
+            height: Height(saved.target_height),
             peer: saved.peer,
         })
     }
@@ -413,17 +413,17 @@ impl StateSync<'_> {
     }
 
     /// Opens an existing download store. Returns `None` if it is damaged or has no saved progress.
-    fn open_saved_download(&self, path: &Path) -> Option<(StateStore, SavedDownload)> {
+    fn open_saved_download(&self, path: &Path) -> Option<(StateStore, SavedStateSyncProgress)> {
         let store = self.open_download_store(path).ok()?;
         let progress = store.copy_progress().ok().flatten()?;
-        let saved = SavedDownload::try_from_slice(&progress).ok()?;
+        let saved = SavedStateSyncProgress::try_from_slice(&progress).ok()?;
         Some((store, saved))
     }
 
     /// Opens or creates a download store, with an address index if the chain's store has one.
     fn open_download_store(&self, path: &Path) -> Result<StateStore, StorageError> {
         let store = open_store(path, &self.shared.options)?;
-        let has_address_index = self.shared.layers.store().has_addresses();
+        let has_address_index = self.shared.layered_state.store().has_addresses();
         Ok(store.with_addresses(Some(has_address_index))?)
     }
 
@@ -435,10 +435,10 @@ impl StateSync<'_> {
     ) -> Result<(StateStore, Download), StorageError> {
         if path.exists() {
             if let Some((store, mut saved)) = self.open_saved_download(path)
-                && saved.block == target.hash().0
+                && saved.target_block_hash == target.hash().0
             {
-                saved.download.restart();
-                return Ok((store, saved.download));
+                saved.state_download.restart();
+                return Ok((store, saved.state_download));
             }
             remove_if_there(path)?;
         }
@@ -484,10 +484,16 @@ impl StateSync<'_> {
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         for signed in &raw.epoch_records {
-            self.shared.record_store.lock().put_if_absent(signed)?;
+            self.shared
+                .recovery_record_store
+                .lock()
+                .put_if_absent(signed)?;
         }
         if let Some(signed) = raw.proof.record() {
-            self.shared.record_store.lock().put_if_absent(signed)?;
+            self.shared
+                .recovery_record_store
+                .lock()
+                .put_if_absent(signed)?;
         }
 
         self.shared
@@ -509,10 +515,10 @@ impl StateSync<'_> {
         // epoch that the downloaded chain did not pass through.
         let height = downloaded.height();
         let local_tip = self.shared.tip();
-        let target_tip = downloaded.walk.follower.tip().clone();
+        let target_tip = downloaded.finished_epoch_walk.epoch_verifier.tip().clone();
         if height <= local_tip.head.height() || !target_tip.may_descend_from(&local_tip) {
             drop(downloaded.writer);
-            remove_if_there(&downloaded.path)?;
+            remove_if_there(&downloaded.download_store_path)?;
             return Ok(false);
         }
 
@@ -526,8 +532,12 @@ impl StateSync<'_> {
         let new_tip = target_tip.with_min_generation(local_tip.head.authority_generation);
 
         // Make the target block durable before the checkpoint that refers to it.
-        let receipts = downloaded.receipts.as_deref();
-        self.log_unexecuted_block(&downloaded.raw, &downloaded.block, receipts)?;
+        let receipts = downloaded.target_block_receipts.as_deref();
+        self.log_unexecuted_block(
+            &downloaded.encoded_target_block,
+            &downloaded.target_block,
+            receipts,
+        )?;
         self.shared.block_log.sync()?;
         self.shared.block_log.sync_index()?;
         self.shared.block_log.set_oldest(height)?;
@@ -535,9 +545,9 @@ impl StateSync<'_> {
         // Add what the downloaded state still lacks: the top nodes of the trie, and the index
         // entries for the target block and for the blocks that begin epochs.
         let mut final_batch = Pending::default();
-        final_batch.add(downloaded.download.finish());
-        final_batch.epochs = downloaded.walk.epoch_block_heights;
-        let transactions = &downloaded.block.transactions;
+        final_batch.add(downloaded.state_download.finish());
+        final_batch.epochs = downloaded.finished_epoch_walk.epoch_start_heights;
+        let transactions = &downloaded.target_block.transactions;
         let logs = LogTerm::of_receipts(receipts.unwrap_or_default());
         final_batch.index(new_tip.head.hash, height.0, transactions, &logs);
         if store.has_addresses() {
@@ -553,7 +563,7 @@ impl StateSync<'_> {
 
         // Switch the chain in memory to the new store.
         let (_, base) = store.base()?;
-        self.shared.layers.replace(store, base);
+        self.shared.layered_state.replace(store, base);
         self.shared.mark_state_present();
         checkpointer.note_checkpoint(height.0);
         self.shared.set_tip(new_tip);
@@ -594,7 +604,7 @@ pub(super) fn finish_adoption(
     let is_adopted =
         download_path.exists() && open_store(&download_path, options).is_ok_and(has_checkpoint);
     if is_adopted {
-        match options.access {
+        match options.disk_access_mode {
             Access::ReadWrite => replace_state_file(dir)?,
             Access::ReadOnly => return Ok(download_path),
         }

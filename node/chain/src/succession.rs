@@ -17,18 +17,18 @@ use crate::{Chain, StorageError, epochs::validator_set_of};
 #[derive(Clone, Debug)]
 pub struct EpochChange {
     /// The record of the previous epoch.
-    pub predecessor: EpochRecord,
+    pub predecessor_record: EpochRecord,
     /// The record of the new epoch.
-    pub signed: SignedRecord,
+    pub signed_record: SignedRecord,
     /// Height of the last block before the new epoch.
-    pub height: Height,
+    pub last_height_before_epoch: Height,
     /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
 }
 
 /// An epoch record, with the height and timestamp of the block with which it is stored.
 struct RecordInBlock {
-    signed: SignedRecord,
+    signed_record: SignedRecord,
     height: Height,
     timestamp: u64,
 }
@@ -57,7 +57,7 @@ impl EpochHistory<'_> {
 
         // Epoch numbers grow with the height. So a binary search over the blocks that begin epochs
         // finds the first one with a record for an epoch after `epoch`.
-        let epoch_blocks = self.chain.shared.layers.epoch_blocks()?;
+        let epoch_blocks = self.chain.shared.layered_state.epoch_blocks()?;
         let published_count = epoch_blocks.partition_point(|height| *height <= head.height().0);
         let mut candidates = &epoch_blocks[..published_count];
         let mut successor = None;
@@ -68,7 +68,7 @@ impl EpochHistory<'_> {
 
             if let Some(signed) = first_record_after(epoch, records, &mut predecessor) {
                 successor = Some(RecordInBlock {
-                    signed,
+                    signed_record: signed,
                     height,
                     timestamp,
                 });
@@ -78,19 +78,19 @@ impl EpochHistory<'_> {
             }
         }
 
-        // The next epoch may have begun with a recovery since the last block. No block contains its
+        // The next epoch may have started with a recovery since the last block. No block contains its
         // record yet, so look in the record store.
         if successor.is_none() {
             let above_head = self
                 .chain
                 .shared
-                .record_store
+                .recovery_record_store
                 .lock()
                 .at_base(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
             let records = above_head.into_iter().map(Arc::unwrap_or_clone).collect();
             successor =
                 first_record_after(epoch, records, &mut predecessor).map(|signed| RecordInBlock {
-                    signed,
+                    signed_record: signed,
                     height: head.height(),
                     timestamp: head.header.timestamp,
                 });
@@ -102,22 +102,22 @@ impl EpochHistory<'_> {
         // Find the last block before the new epoch. For a planned change (one decided by
         // consensus), that is the block containing the record. For a recovery, the record names the
         // height.
-        let height = if successor.signed.record.kind.is_planned() {
+        let height = if successor.signed_record.record.kind.is_planned() {
             successor.height
         } else {
-            successor.signed.record.base_height
+            successor.signed_record.record.base_height
         };
         Ok(Some(EpochChange {
-            predecessor,
-            signed: successor.signed,
-            height,
+            predecessor_record: predecessor,
+            signed_record: successor.signed_record,
+            last_height_before_epoch: height,
             timestamp: successor.timestamp,
         }))
     }
 
     /// Returns the certificate of the last block of an epoch that has ended, if this node has it.
     pub fn last_certificate(&self, epoch: Epoch) -> Option<CommitCertificate> {
-        let height = self.successor(epoch).ok()??.height;
+        let height = self.successor(epoch).ok()??.last_height_before_epoch;
         let certificate = self.chain.certificate(height).ok()?;
 
         // If the epoch ended without deciding a block, that certificate is from an earlier epoch.
@@ -136,7 +136,7 @@ impl EpochHistory<'_> {
         // parent and this height, the last one's record lists the validators.
         let parent_height = Height(height.0.saturating_sub(1));
         let record_below = shared
-            .record_store
+            .recovery_record_store
             .lock()
             .at_base(parent_height, usize::MAX)?
             .pop();
@@ -164,7 +164,7 @@ impl EpochHistory<'_> {
 
     /// Returns the heights of the epoch blocks below `end`, in ascending order.
     pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
-        let heights = self.chain.shared.layers.epoch_blocks()?;
+        let heights = self.chain.shared.layered_state.epoch_blocks()?;
         Ok(heights
             .into_iter()
             .map(Height)

@@ -391,7 +391,7 @@ fn a_validator_change_in_a_block_takes_effect_and_survives_reopening() {
         let before = head.previous_validators.as_ref();
         assert_eq!(before.map(|set| set.epoch()), Some(Epoch(0)));
         assert!(before.is_some_and(|set| set.contains(&validator())));
-        assert_eq!(head.last_builder, Some(validator()));
+        assert_eq!(head.block_builder, Some(validator()));
     };
     as_told(&chain);
     // Once by replay, once from the checkpoint.

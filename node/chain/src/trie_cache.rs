@@ -105,15 +105,15 @@ struct SharedTrieCache {
 
 /// The state at a checkpoint, read through the cache.
 pub(super) struct CachedCheckpointState {
-    pub(super) base: Arc<Base>,
+    pub(super) checkpoint_state: Arc<Base>,
     /// This view may use the cache only while the cache is of this generation.
     cache_generation: u64,
-    shared: Arc<SharedTrieCache>,
+    trie_cache: Arc<SharedTrieCache>,
 }
 
 impl fmt::Debug for CachedCheckpointState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.base.fmt(f)
+        self.checkpoint_state.fmt(f)
     }
 }
 
@@ -126,25 +126,25 @@ impl CachedCheckpointState {
             entries: Cache::with_weighter(estimated_entries, max_bytes as u64, MemoryWeighter),
         };
         Self {
-            base: Arc::new(base),
+            checkpoint_state: Arc::new(base),
             cache_generation: 0,
-            shared: Arc::new(shared),
+            trie_cache: Arc::new(shared),
         }
     }
 
     /// Returns another view of the same state, with the same cache.
     pub(super) fn with_base(&self, base: Base) -> Self {
         Self {
-            base: Arc::new(base),
+            checkpoint_state: Arc::new(base),
             cache_generation: self.cache_generation,
-            shared: Arc::clone(&self.shared),
+            trie_cache: Arc::clone(&self.trie_cache),
         }
     }
 
     /// Updates the cache to the next checkpoint, which differs from this one by `diff`, and returns
     /// a view of that checkpoint. Must be called at most once for each checkpoint.
     pub(super) fn advance_to(&self, base: Base, diff: &StateDiff) -> Self {
-        let shared = Arc::clone(&self.shared);
+        let shared = Arc::clone(&self.trie_cache);
         let generation = self.cache_generation + 1;
 
         // A reader uses the cache only if its generation number matches the cache's, and none has
@@ -168,16 +168,16 @@ impl CachedCheckpointState {
         }
 
         Self {
-            base: Arc::new(base),
+            checkpoint_state: Arc::new(base),
             cache_generation: generation,
-            shared,
+            trie_cache: shared,
         }
     }
 
     /// Calls `access` with the cache's entries, unless they belong to another checkpoint.
     fn with_entries<T>(&self, access: impl FnOnce(&TrieCacheEntries) -> T) -> Option<T> {
-        let generation = self.shared.cache_generation.read();
-        (*generation == self.cache_generation).then(|| access(&self.shared.entries))
+        let generation = self.trie_cache.cache_generation.read();
+        (*generation == self.cache_generation).then(|| access(&self.trie_cache.entries))
     }
 
     fn get(&self, key: &BranchKey) -> Option<CachedTrieNode> {
@@ -263,15 +263,15 @@ fn replace_entry(entries: &TrieCacheEntries, key: BranchKey, node: Option<Cached
 
 impl FlatState for CachedCheckpointState {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
-        self.base.account(key)
+        self.checkpoint_state.account(key)
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        self.base.storage(account, slot)
+        self.checkpoint_state.storage(account, slot)
     }
 
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError> {
-        self.base.code(hash)
+        self.checkpoint_state.code(hash)
     }
 
     fn accounts_from(
@@ -283,7 +283,7 @@ impl FlatState for CachedCheckpointState {
         self.visit_leaves(
             BranchKey::of_range(None, lo, hi),
             |on_leaf| {
-                self.base
+                self.checkpoint_state
                     .accounts_from(lo, hi, &mut |key, account| on_leaf(key, *account))
             },
             &mut |key, account| visit(key, &account),
@@ -299,7 +299,7 @@ impl FlatState for CachedCheckpointState {
     ) -> Result<(), StateError> {
         self.visit_leaves(
             BranchKey::of_range(Some(*account), lo, hi),
-            |on_leaf| self.base.storage_from(account, lo, hi, on_leaf),
+            |on_leaf| self.checkpoint_state.storage_from(account, lo, hi, on_leaf),
             visit,
         )
     }
@@ -313,7 +313,7 @@ impl FlatState for CachedCheckpointState {
             None => {}
         }
 
-        let branch = self.base.branch(key)?;
+        let branch = self.checkpoint_state.branch(key)?;
         if let Some(branch) = &branch {
             self.with_entries(|entries| {
                 entries.insert(*key, CachedTrieNode::Branch(Arc::clone(branch)));

@@ -35,7 +35,7 @@ const SMALL_BUDGET_BYTES: u64 = 512 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
     /// Whether writes reach the disk.
-    pub access: Access,
+    pub disk_access_mode: Access,
     /// Number of blocks after which a checkpoint is due.
     pub blocks_per_checkpoint: u64,
     /// Time after the last checkpoint at which the next one is due.
@@ -48,13 +48,13 @@ pub struct StorageOptions {
     pub state_history: StateHistory,
     /// Whether to index transactions by the addresses that take part in them. `None` keeps the
     /// store's current setting.
-    pub address_index: Option<bool>,
+    pub indexes_by_address: Option<bool>,
     /// A chain [without a state](super::Chain::lacks_state) waits for state sync, instead of
     /// replaying its log, if the log has at least this many blocks or lacks its first blocks. With
     /// `None` it replays the log.
     pub min_blocks_for_state_sync: Option<u64>,
     /// Size of a segment of the block log. Old blocks are pruned in whole segments.
-    pub segment_bytes: u64,
+    pub block_log_segment_bytes: u64,
     /// Size of the cache of decoded blocks. The default holds a second of a busy chain.
     pub block_cache_bytes: usize,
     /// Size of the state store's own cache. It is small, since the system's page cache backs it.
@@ -63,24 +63,24 @@ pub struct StorageOptions {
     pub trie_cache_bytes: usize,
     /// Size of the batches in which state sync writes the copied state: by default about 40,000
     /// accounts. One batch is written while the next one arrives, and a crash loses both.
-    pub copy_batch_bytes: usize,
+    pub state_sync_batch_bytes: usize,
 }
 
 impl Default for StorageOptions {
     fn default() -> Self {
         Self {
-            access: Access::ReadWrite,
+            disk_access_mode: Access::ReadWrite,
             blocks_per_checkpoint: 1_024,
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,
             state_history: StateHistory::Time(Duration::from_secs(30 * 60)),
-            address_index: None,
+            indexes_by_address: None,
             min_blocks_for_state_sync: None,
-            segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
+            block_log_segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
             block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
             store_cache_bytes: 8 << 20,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES,
-            copy_batch_bytes: 8 << 20,
+            state_sync_batch_bytes: 8 << 20,
         }
     }
 }
@@ -159,7 +159,7 @@ pub struct Head {
     /// The recovery or forced record that is in force and that the next block must carry.
     pub record_awaiting_next_block: Option<Arc<SignedRecord>>,
     /// The validator that built the block. `None` for the genesis block.
-    pub last_builder: Option<PublicKey>,
+    pub block_builder: Option<PublicKey>,
     /// Highest generation of the authorities that signed the records up to this block. All
     /// authorities of lower generations have been replaced.
     pub authority_generation: u64,

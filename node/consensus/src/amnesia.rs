@@ -13,7 +13,7 @@
 //!
 //! The check is best effort: a rollback that nobody can detect counts as one Byzantine validator.
 //!
-//! A known loss is stored on disk as [`KnownLogLosses`]. Once the node holds a final block above the loss,
+//! A known loss is stored on disk as [`KnownConsensusLogLosses`]. Once the node holds a final block above the loss,
 //! the check runs again. The node is then fit if nobody has a vote of its key for that block or a
 //! later one. So the check never passes while another process still signs with the same key.
 
@@ -42,11 +42,11 @@ const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a node knows that its consensus log has lost. This is stored on disk, because the peers
 /// that exposed the loss may be gone after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct KnownLogLosses {
+pub struct KnownConsensusLogLosses {
     /// The votes that the log lacks, or may lack.
     pub lost_votes: Option<VotesLostFromLog>,
     /// The highest epoch whose seal the log lacks.
-    pub lost_seal: Option<Epoch>,
+    pub lost_seal_epoch: Option<Epoch>,
 }
 
 /// A node's own votes that its log lacks, or may lack.
@@ -93,7 +93,7 @@ impl VotesLostFromLog {
 
 /// A peer's answer to this node's amnesia check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AmnesiaAnswer {
+pub struct AmnesiaCheckAnswer {
     /// The peer, authenticated by its connection.
     pub from: PublicKey,
     /// The highest vote of this node that the peer holds.
@@ -110,7 +110,7 @@ pub struct AmnesiaAnswer {
 pub struct OwnVoteLogRange {
     /// The height and epoch from which the log must hold all of the node's votes. Lower heights are
     /// decided, so a lost vote for one of them does no harm.
-    pub complete_from: (Height, Epoch),
+    pub must_hold_votes_from: (Height, Epoch),
     /// The node's highest vote in the log.
     pub highest_own_vote: Option<SignedVote>,
 }
@@ -123,8 +123,8 @@ impl OwnVoteLogRange {
         // The log need not contain votes from before `complete_from`. That includes a vote of an
         // earlier epoch at a greater height, because a forced recovery may continue the chain from
         // a lower block.
-        let (_, first_epoch) = self.complete_from;
-        if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.complete_from {
+        let (_, first_epoch) = self.must_hold_votes_from;
+        if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.must_hold_votes_from {
             return false;
         }
 
@@ -164,10 +164,10 @@ enum AmnesiaPhase {
 pub(crate) struct AmnesiaCheck {
     started_at: Now,
     /// How far the node's own votes reached when the check started.
-    log_end: OwnVoteLogRange,
+    logged_own_votes: OwnVoteLogRange,
     /// The lowest head height in each peer's answers. The key is the peer, and whether it was unfit
     /// when it answered.
-    lowest_head_by_peer: BTreeMap<(PublicKey, bool), Height>,
+    lowest_head_by_peer_and_unfit: BTreeMap<(PublicKey, bool), Height>,
     phase: AmnesiaPhase,
     /// The loss that keeps the node unfit until the check passes.
     known_loss: Option<VotesLostFromLog>,
@@ -188,8 +188,8 @@ impl AmnesiaCheck {
 
         Self {
             started_at: now,
-            log_end,
-            lowest_head_by_peer: BTreeMap::new(),
+            logged_own_votes: log_end,
+            lowest_head_by_peer_and_unfit: BTreeMap::new(),
             phase,
             known_loss,
         }
@@ -242,7 +242,7 @@ impl AmnesiaCheck {
             // head onwards. Any that a peer reports shows a greater loss, or another process with
             // this key.
             let log_end = OwnVoteLogRange {
-                complete_from: (head.height, head.epoch),
+                must_hold_votes_from: (head.height, head.epoch),
                 highest_own_vote: None,
             };
 
@@ -257,7 +257,7 @@ impl AmnesiaCheck {
     }
 
     /// Records a peer's answer. The caller must first check whether the log lacks the vote in it.
-    pub(crate) fn note_answer(&mut self, answer: &AmnesiaAnswer) {
+    pub(crate) fn note_answer(&mut self, answer: &AmnesiaCheckAnswer) {
         if !self.is_asking() {
             return;
         }
@@ -266,7 +266,7 @@ impl AmnesiaCheck {
         // each peer has reported, which makes its answers count for the most heights.
         let is_unfit = answer.is_unfit && !mutant!(UnfitAnswerCounted);
         let lowest_head = self
-            .lowest_head_by_peer
+            .lowest_head_by_peer_and_unfit
             .entry((answer.from, is_unfit))
             .or_insert(answer.head_height);
         *lowest_head = answer.head_height.min(*lowest_head);
@@ -283,12 +283,12 @@ impl AmnesiaCheck {
         // Until then it signs nothing, so its highest vote is the one from the start of the check.
         let highest_own_vote = match self.phase {
             AmnesiaPhase::Passed | AmnesiaPhase::BlockedUntilRestart => last_logged,
-            _ => self.log_end.highest_own_vote,
+            _ => self.logged_own_votes.highest_own_vote,
         };
 
         let log_end = OwnVoteLogRange {
             highest_own_vote,
-            ..self.log_end
+            ..self.logged_own_votes
         };
         log_end.lacks(vote)
     }
@@ -346,7 +346,7 @@ impl AmnesiaCheck {
     fn count_answers(&self, own_key: &PublicKey, start: &HeightStart) -> usize {
         // A peer whose head is at or above this height may have forgotten the height's votes.
         let has_answered = |peer: PublicKey, was_unfit: bool| {
-            self.lowest_head_by_peer
+            self.lowest_head_by_peer_and_unfit
                 .get(&(peer, was_unfit))
                 .is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
         };

@@ -177,8 +177,8 @@ impl ProposedBody {
                 round: proposal.round,
                 valid_round: proposal.valid_round,
                 proposer: proposal.proposer,
-                block,
-                valid: is_valid,
+                block_hash: block,
+                is_valid,
             });
         }
         verdicts

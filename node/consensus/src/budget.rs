@@ -33,7 +33,7 @@ const REPEAT_WINDOW_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
 pub fn max_build_budget(timing: &ConsensusTiming) -> Duration {
-    Duration::from_millis(timing.propose_ms) / MAX_BUDGET_DIVISOR
+    Duration::from_millis(timing.propose_timeout_ms) / MAX_BUDGET_DIVISOR
 }
 
 /// How round 0 of a height ended, as far as this node saw.
@@ -51,28 +51,28 @@ pub(crate) enum FirstRoundOutcome {
 
 /// The build budget of the blocks that this node proposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BuildBudget {
+pub(crate) struct BlockBuildTimeBudget {
     max_budget: Duration,
     /// The budget of round 0 of the next height.
     current_budget: Duration,
     /// For how many more heights a failed proposal counts as a repeat of the last one.
-    repeat_window_heights_left: u32,
+    heights_left_in_failure_window: u32,
 }
 
-impl BuildBudget {
+impl BlockBuildTimeBudget {
     pub(crate) fn new(timing: &ConsensusTiming) -> Self {
         let max_budget = max_build_budget(timing);
         Self {
             max_budget,
             current_budget: max_budget,
-            repeat_window_heights_left: 0,
+            heights_left_in_failure_window: 0,
         }
     }
 
     /// Adapts the time budget for building a block to how round 0 of a decided height ended.
     pub(crate) fn note_decided_height(&mut self, outcome: FirstRoundOutcome) {
-        let has_failed_recently = self.repeat_window_heights_left > 0;
-        self.repeat_window_heights_left = self.repeat_window_heights_left.saturating_sub(1);
+        let has_failed_recently = self.heights_left_in_failure_window > 0;
+        self.heights_left_in_failure_window = self.heights_left_in_failure_window.saturating_sub(1);
 
         match outcome {
             FirstRoundOutcome::Decided => {
@@ -81,7 +81,7 @@ impl BuildBudget {
             }
             FirstRoundOutcome::NoProposal => {}
             FirstRoundOutcome::ProposalFailed | FirstRoundOutcome::ExecutionOverran => {
-                self.repeat_window_heights_left = REPEAT_WINDOW_HEIGHTS;
+                self.heights_left_in_failure_window = REPEAT_WINDOW_HEIGHTS;
 
                 // Shrink the budget only after a repeated failure, or if execution is known to have
                 // been too slow. A single failure may be a lost message, which a smaller block

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Committee {
     epoch: Epoch,
     /// The validators' keys, starting with the proposer of round 0.
-    order: Vec<PublicKey>,
+    proposer_order: Vec<PublicKey>,
     quorum: usize,
     /// See [`Self::skip_threshold`].
     round_skip_threshold: usize,
@@ -37,14 +37,14 @@ impl Committee {
             start.height,
             validators,
             start.parent_builder.as_ref(),
-            start.named_next_leader,
+            start.next_leader_named_by_parent,
             start.previous_validators.as_deref(),
             terms,
         );
 
         Self {
             epoch: validators.epoch(),
-            order,
+            proposer_order: order,
             quorum: validators.quorum() - usize::from(mutant!(QuorumMinusOne)),
             round_skip_threshold: validators.rule().byzantine_faults(validators.len()) + 1,
         }
@@ -55,21 +55,21 @@ impl Committee {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.order.len()
+        self.proposer_order.len()
     }
 
     /// Returns the validators' keys, starting with the proposer of round 0.
     pub(crate) fn proposers(&self) -> &[PublicKey] {
-        &self.order
+        &self.proposer_order
     }
 
     pub(crate) fn contains(&self, key: &PublicKey) -> bool {
-        self.order.contains(key)
+        self.proposer_order.contains(key)
     }
 
     pub(crate) fn proposer(&self, round: Round) -> &PublicKey {
-        let index = usize::try_from(round.0).unwrap_or(0) % self.order.len();
-        &self.order[index]
+        let index = usize::try_from(round.0).unwrap_or(0) % self.proposer_order.len();
+        &self.proposer_order[index]
     }
 
     /// Returns the number of votes that finalise a block.
@@ -95,7 +95,7 @@ impl Committee {
                 height: certificate.height,
                 round: certificate.round,
                 kind: VoteKind::Prevote,
-                block: Some(certificate.block),
+                block_hash: Some(certificate.block_hash),
                 validator,
             },
             signature,
@@ -144,7 +144,7 @@ impl Committee {
                 height: certificate.height,
                 round: certificate.round,
                 kind: VoteKind::Precommit,
-                block: Some(certificate.block),
+                block_hash: Some(certificate.block_hash),
                 validator,
             },
             signature,

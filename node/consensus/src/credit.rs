@@ -25,7 +25,7 @@ const FUTILE_PAUSES_BEFORE_REFILL: u32 = 6;
 
 /// Counts how many more blocks may follow each other without a pause.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PauseSkipCredit {
+pub(crate) struct BlockPauseSkipAllowance {
     /// Length of a full pause, which is also the time in which one token is earned.
     full_pause_length: Duration,
     /// When the bucket will be full again. The time until then stands for the missing tokens.
@@ -34,7 +34,7 @@ pub(crate) struct PauseSkipCredit {
     consecutive_futile_pauses: u32,
 }
 
-impl PauseSkipCredit {
+impl BlockPauseSkipAllowance {
     pub(crate) fn new(full_pause: Duration) -> Self {
         Self {
             full_pause_length: full_pause,

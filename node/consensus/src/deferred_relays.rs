@@ -27,7 +27,7 @@ const RETAINED_DECIDED_HEIGHTS: u64 = 2;
 #[derive(Debug)]
 struct RelayDeferralState {
     /// The block that every message has supported in round 0; `None` after a disagreement.
-    agreed_block: Option<Hash>,
+    unanimous_block_hash: Option<Hash>,
     /// At most one message of each kind and author.
     deferred_messages: Vec<Message>,
 }
@@ -58,7 +58,7 @@ impl DeferredRelays {
         // The first message of a height sets the block that later ones are compared with.
         if is_undecided {
             self.by_height.entry(height).or_insert(RelayDeferralState {
-                agreed_block: supported_block,
+                unanimous_block_hash: supported_block,
                 deferred_messages: Vec::new(),
             });
         }
@@ -66,11 +66,11 @@ impl DeferredRelays {
         let Some(agreement) = self.by_height.get_mut(&height) else {
             return Vec::new();
         };
-        if agreement.agreed_block == supported_block {
+        if agreement.unanimous_block_hash == supported_block {
             return Vec::new();
         }
 
-        agreement.agreed_block = None;
+        agreement.unanimous_block_hash = None;
         let mut to_relay = mem::take(&mut agreement.deferred_messages);
 
         // Votes need no relay once their height is decided, or if they support the only block that
@@ -88,7 +88,7 @@ impl DeferredRelays {
         let Some(agreement) = self.by_height.get_mut(&message.height()) else {
             return false;
         };
-        let all_messages_agree = agreement.agreed_block.is_some();
+        let all_messages_agree = agreement.unanimous_block_hash.is_some();
 
         // An author only repeats a message when its height is stuck, so relay a repetition at once.
         let is_repetition = agreement.deferred_messages.iter().any(|deferred| {
@@ -110,10 +110,10 @@ fn first_round_block(message: &Message) -> Option<Hash> {
     }
 
     match &message.payload {
-        Payload::Vote(vote) => vote.vote.block,
-        Payload::Proposal { proposal, .. } => Some(proposal.proposal.block),
-        Payload::Polka(polka) => Some(polka.block),
-        Payload::Decided(certificate) => Some(certificate.block),
+        Payload::Vote(vote) => vote.vote.block_hash,
+        Payload::Proposal { proposal, .. } => Some(proposal.proposal.block_hash),
+        Payload::Polka(polka) => Some(polka.block_hash),
+        Payload::Decided(certificate) => Some(certificate.block_hash),
         Payload::Round(_) => None,
     }
 }

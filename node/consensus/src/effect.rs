@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentEffect,
-    amnesia::KnownLogLosses,
+    amnesia::KnownConsensusLogLosses,
     heartbeats::SignedHeartbeat,
     input::TimerId,
     log_record::LogRecord,
@@ -190,8 +190,8 @@ pub enum Effect {
         /// The vote that the log lacks.
         vote: SignedVote,
     },
-    /// Durably replace the stored [`KnownLogLosses`], which records what the log is known to have lost.
-    PersistAmnesia(KnownLogLosses),
+    /// Durably replace the stored [`KnownConsensusLogLosses`], which records what the log is known to have lost.
+    PersistAmnesia(KnownConsensusLogLosses),
     /// The seal of this epoch and of all earlier ones is durable, so the node may now report it.
     Sealed {
         /// The highest sealed epoch.

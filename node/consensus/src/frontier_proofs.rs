@@ -72,7 +72,7 @@ impl PendingFrontierProofs {
             certificate.epoch <= validators.epoch() || mutant!(LaterProofsDropped)
         });
         for certificate in reached_certificates {
-            if certificate.height <= view.head {
+            if certificate.height <= view.head_height {
                 continue;
             }
             if certificate.verify(view.chain, validators).is_ok() || mutant!(FrontierUnverified) {

@@ -40,7 +40,7 @@ enum SenderBufferKey {
 #[derive(Debug, Default)]
 pub(crate) struct FutureMessages {
     /// Each message is stored with its arrival number, which orders messages across partitions.
-    partitions: BTreeMap<SenderBufferKey, Vec<(u64, Message)>>,
+    messages_by_sender: BTreeMap<SenderBufferKey, Vec<(u64, Message)>>,
     arrival_count: u64,
 }
 
@@ -61,7 +61,7 @@ impl FutureMessages {
                 (SenderBufferKey::Certificates, MAX_CERTIFICATES)
             }
         };
-        let buffered = self.partitions.entry(partition).or_default();
+        let buffered = self.messages_by_sender.entry(partition).or_default();
 
         // Compare only the payloads, because `copy_number` differs each time a message is sent
         // again.
@@ -93,7 +93,7 @@ impl FutureMessages {
     /// messages of lower heights.
     pub(crate) fn take(&mut self, height: Height) -> Vec<Message> {
         let mut of_height = Vec::new();
-        for buffered in self.partitions.values_mut() {
+        for buffered in self.messages_by_sender.values_mut() {
             for (arrival, message) in std::mem::take(buffered) {
                 if message.height() == height {
                     of_height.push((arrival, message));
@@ -102,7 +102,8 @@ impl FutureMessages {
                 }
             }
         }
-        self.partitions.retain(|_, buffered| !buffered.is_empty());
+        self.messages_by_sender
+            .retain(|_, buffered| !buffered.is_empty());
 
         of_height.sort_by_key(|(arrival, _)| *arrival);
         of_height.into_iter().map(|(_, message)| message).collect()
@@ -110,7 +111,7 @@ impl FutureMessages {
 
     /// Drops all messages, because their epoch has ended or is sealed.
     pub(crate) fn clear(&mut self) {
-        self.partitions.clear();
+        self.messages_by_sender.clear();
     }
 }
 
@@ -142,14 +143,14 @@ mod tests {
 
     fn vote(validator: u8, height: u64, round: u32) -> Message {
         Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload: Payload::Vote(SignedVote {
                 vote: Vote {
                     epoch: Epoch(0),
                     height: Height(height),
                     round: Round(round),
                     kind: VoteKind::Prevote,
-                    block: None,
+                    block_hash: None,
                     validator: key(validator).public(),
                 },
                 signature: Signature([0; 64]),
@@ -163,14 +164,14 @@ mod tests {
 
     fn proposal_of(validator: u8, height: u64, bytes: usize) -> Message {
         Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload: Payload::Proposal {
                 proposal: SignedProposal {
                     proposal: Proposal {
                         epoch: Epoch(0),
                         height: Height(height),
                         round: Round(0),
-                        block: Hash([0; 32]),
+                        block_hash: Hash([0; 32]),
                         valid_round: None,
                         proposer: key(validator).public(),
                     },
@@ -199,7 +200,7 @@ mod tests {
         let seven = future.take(Height(7));
         assert_eq!(seven.len(), MAX_VOTES_PER_VALIDATOR - 1 + 1);
         assert_eq!(future.take(Height(9)), [proposal(3, 9)]);
-        assert!(future.partitions.is_empty());
+        assert!(future.messages_by_sender.is_empty());
     }
 
     #[test]
@@ -220,7 +221,7 @@ mod tests {
             }
             assert_eq!(future.take(Height(height)), expected, "{height}");
         }
-        assert!(future.partitions.is_empty());
+        assert!(future.messages_by_sender.is_empty());
     }
 
     #[test]
@@ -228,7 +229,7 @@ mod tests {
         let mut future = FutureMessages::default();
         future.push(vote(1, 7, 0));
         future.push(Message {
-            copy_number: 9,
+            gossip_dedup_nonce: 9,
             ..vote(1, 7, 0)
         });
         assert_eq!(future.take(Height(7)).len(), 1);

@@ -14,7 +14,7 @@ const MAX_MISSED_CHECKS: u32 = 15;
 /// machine is only a single missed check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HangDetector {
-    missed_checks: u32,
+    missed_liveness_checks: u32,
 }
 
 impl HangDetector {
@@ -23,15 +23,15 @@ impl HangDetector {
 
     /// Records whether the node has responded or voted since the last check.
     pub fn check(&mut self, has_responded: bool) {
-        self.missed_checks = if has_responded {
+        self.missed_liveness_checks = if has_responded {
             0
         } else {
-            self.missed_checks.saturating_add(1)
+            self.missed_liveness_checks.saturating_add(1)
         };
     }
 
     /// Returns whether the node is hung, and must report that it cannot vote.
     pub fn is_hung(self) -> bool {
-        self.missed_checks >= MAX_MISSED_CHECKS && !mutant!(HangUnreported)
+        self.missed_liveness_checks >= MAX_MISSED_CHECKS && !mutant!(HangUnreported)
     }
 }

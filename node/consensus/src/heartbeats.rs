@@ -72,14 +72,14 @@ pub(crate) struct Heartbeats {
     /// Length of the veto once exits are confirmed; `None` if the chain does not use that rule.
     seal_veto_after_exits: Option<Duration>,
     /// Interval between empty blocks while they are needed; `None` if they always come that often.
-    frequent_block_interval: Option<Duration>,
+    fast_empty_block_interval: Option<Duration>,
     /// Sequence number of this node's last heartbeat.
     last_sequence: u64,
     next_heartbeat_at: Now,
     /// Since when this node has been able to vote without interruption.
     voting_since: Option<Now>,
     /// Whether this node asks for frequent empty blocks.
-    wants_frequent_blocks: bool,
+    wants_fast_empty_blocks: bool,
     /// At most one entry for each validator.
     latest_received: BTreeMap<PublicKey, ReceivedHeartbeat>,
     /// The latest time at which a quorum that may vote is known to have been alive.
@@ -104,15 +104,15 @@ impl Heartbeats {
         Some(Self {
             chain: config.chain,
             key: config.key.clone(),
-            seal_veto_after_exits: timing.exit_veto_ms.map(Duration::from_millis),
-            frequent_block_interval: (watchful_interval < idle_interval)
+            seal_veto_after_exits: timing.seal_veto_after_exits_ms.map(Duration::from_millis),
+            fast_empty_block_interval: (watchful_interval < idle_interval)
                 .then_some(watchful_interval),
             // The incarnation counts this node's starts. Putting it in the high bits keeps sequence
             // numbers rising across restarts.
             last_sequence: config.incarnation << 32,
             next_heartbeat_at: Now::ZERO,
             voting_since: None,
-            wants_frequent_blocks: false,
+            wants_fast_empty_blocks: false,
             latest_received: BTreeMap::new(),
             last_quorum_contact_at: None,
         })
@@ -158,7 +158,7 @@ impl Heartbeats {
         } else {
             None
         };
-        self.wants_frequent_blocks =
+        self.wants_fast_empty_blocks =
             self.needs_frequent_blocks(now, driver, situation, has_pending_record);
 
         // A validator that has stopped voting for a recovery still sends heartbeats, which say so.
@@ -184,7 +184,7 @@ impl Heartbeats {
             validator: own_key,
             sequence: self.last_sequence,
             is_able_to_vote: is_voting,
-            wants_frequent_blocks: self.wants_frequent_blocks,
+            wants_fast_empty_blocks: self.wants_fast_empty_blocks,
             validators_seen_exiting: self.exited_validators(now, driver, situation),
         };
         Some(heartbeat.sign(&self.chain, &self.key))
@@ -256,7 +256,7 @@ impl Heartbeats {
     /// Returns when an idle height must start early, ahead of the regular empty-block interval.
     /// Further heartbeats may postpone that time.
     pub(crate) fn early_block_due_at(&self, driver: &Driver) -> Option<Now> {
-        let watchful_interval = self.frequent_block_interval?;
+        let watchful_interval = self.fast_empty_block_interval?;
         let height_entered_at = driver.height_entered_at()?;
         if !driver.awaits_empty_block() || !may_vote(driver) {
             return None;
@@ -281,12 +281,12 @@ impl Heartbeats {
         height_entered_at: Now,
     ) -> Option<Now> {
         if *validator == self.key.public() {
-            return self.wants_frequent_blocks.then_some(height_entered_at);
+            return self.wants_fast_empty_blocks.then_some(height_entered_at);
         }
 
         let latest = self.current_heartbeat_of(driver, validator);
         let needs_block_now = latest.is_some_and(|latest| {
-            latest.heartbeat.wants_frequent_blocks || !latest.heartbeat.is_able_to_vote
+            latest.heartbeat.wants_fast_empty_blocks || !latest.heartbeat.is_able_to_vote
         });
         if needs_block_now {
             return Some(height_entered_at);
@@ -372,7 +372,11 @@ impl Heartbeats {
         let next_height = situation.head.height.next();
         let has_pending_change = has_pending_record
             || situation.forks.newest() > situation.forks.at(next_height)
-            || situation.params.as_of(next_height).next.is_some();
+            || situation
+                .params
+                .as_of(next_height)
+                .scheduled_params
+                .is_some();
 
         let must_show_own_votes = is_on_probation && !mutant!(RestartStaysIdle);
         let awaits_missing_votes = is_validator_missing && !mutant!(MissingVotesStayIdle);
@@ -420,7 +424,7 @@ impl Heartbeats {
         situation: &LocalView,
     ) -> impl Iterator<Item = (PublicKey, Now)> {
         situation
-            .closed_connections
+            .time_since_close_by_peer
             .iter()
             .filter_map(move |(key, closed_for)| {
                 let grace_period = if mutant!(ExitsAtOnce) {

@@ -44,9 +44,9 @@ const fn pause_after(duration: Duration) -> Duration {
 
 /// The running heavy round and the previous one, whichever validators led them.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct HeavyRounds {
+pub(crate) struct HeavyTransactionRounds {
     /// When the running heavy round was announced; `None` if none is running.
-    announced_at: Option<Now>,
+    running_round_announced_at: Option<Now>,
     /// Lowest height at which the next heavy round may run.
     next_allowed_height: Height,
     /// When the previous heavy round ended.
@@ -57,9 +57,9 @@ pub(crate) struct HeavyRounds {
     consecutive_failures: u32,
 }
 
-impl HeavyRounds {
+impl HeavyTransactionRounds {
     pub(crate) fn is_running(&self) -> bool {
-        self.announced_at.is_some()
+        self.running_round_announced_at.is_some()
     }
 
     /// Returns the time until the pause after the previous heavy round is over.
@@ -86,7 +86,7 @@ impl HeavyRounds {
 
     /// Starts a heavy round at this height.
     pub(crate) fn start(&mut self, now: Now, height: Height) {
-        self.announced_at = Some(now);
+        self.running_round_announced_at = Some(now);
         self.next_allowed_height = Height(height.0.saturating_add(HEAVY_SHARE_DIVISOR.into()));
     }
 
@@ -95,7 +95,7 @@ impl HeavyRounds {
         if self.is_running() {
             self.previous_ended_at = now;
             self.previous_duration = self.elapsed(now);
-            self.announced_at = None;
+            self.running_round_announced_at = None;
             self.consecutive_failures = 0;
         }
     }
@@ -125,7 +125,7 @@ impl HeavyRounds {
 
     /// Returns how much of [`HEAVY_TIMEOUT`] the running heavy round has used; zero without one.
     pub(crate) fn elapsed(&self, now: Now) -> Duration {
-        match self.announced_at {
+        match self.running_round_announced_at {
             Some(announced_at) => now.saturating_sub(announced_at).min(HEAVY_TIMEOUT),
             None => Duration::ZERO,
         }

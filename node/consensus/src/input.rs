@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentInput,
-    amnesia::AmnesiaAnswer,
+    amnesia::AmnesiaCheckAnswer,
     message::{Message, SignedVote},
     proposer::LeaderTerms,
 };
@@ -42,7 +42,7 @@ pub struct ConsensusConfig {
     /// ID of this node's data directory. If an epoch record names another volume for the key, the
     /// node signs nothing in that epoch, because its log lacks the votes signed from that volume.
     pub volume: VolumeId,
-    /// How often the data directory has been started. It keeps [`Message::copy_number`] numbers unique
+    /// How often the data directory has been started. It keeps [`Message::gossip_dedup_nonce`] numbers unique
     /// across restarts.
     pub incarnation: u64,
     /// The chain's timeouts and block intervals.
@@ -52,7 +52,7 @@ pub struct ConsensusConfig {
     /// Maximum size of an encoded block.
     pub max_block_bytes: usize,
     /// Reads the header of an encoded block. Returns `None` if the bytes are not a block.
-    pub read_summary: fn(&[u8]) -> Option<BlockSummary>,
+    pub read_block_summary: fn(&[u8]) -> Option<BlockSummary>,
 }
 
 /// The data needed to decide a height. All of it follows from the chain below the height.
@@ -65,13 +65,13 @@ pub struct HeightStart {
     /// Builder of the parent block; `None` if the parent is the genesis.
     pub parent_builder: Option<PublicKey>,
     /// Key prefix of the validator that the parent block's header names as the next leader.
-    pub named_next_leader: Option<KeyPrefix>,
+    pub next_leader_named_by_parent: Option<KeyPrefix>,
     /// Validators of the parent block, if that block is of another epoch.
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// Certificate of the parent block, which is sent to nodes that still vote on that block.
     pub parent_certificate: Option<CommitCertificate>,
     /// Values that replace those of the [`ConsensusConfig`] from this height on.
-    pub limits: Option<ConsensusParams>,
+    pub consensus_params: Option<ConsensusParams>,
 }
 
 /// The parameters of consensus that an epoch record can change.
@@ -84,7 +84,7 @@ pub struct ConsensusParams {
     /// See [`ConsensusConfig::max_block_bytes`].
     pub max_block_bytes: usize,
     /// The gas limit of a block, if the fee is fixed. `None` if full blocks raise the base fee.
-    pub fixed_fee_gas_limit: Option<u64>,
+    pub gas_limit_if_fee_is_fixed: Option<u64>,
 }
 
 /// The kinds of timers.
@@ -192,7 +192,7 @@ pub enum Input {
     TimeSinceLastTransaction(Duration),
     /// A peer reports the highest vote by this node that it holds. This answers
     /// [`crate::Effect::AskHighestVotes`], but may also arrive at any later time.
-    HighestVoteSeen(AmnesiaAnswer),
+    HighestVoteSeen(AmnesiaCheckAnswer),
     /// A vote by this node was found in a certificate. It may show that the log has lost votes, but
     /// does not count as an answer to the amnesia check.
     OwnVoteSeen(SignedVote),

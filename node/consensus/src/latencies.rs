@@ -131,7 +131,7 @@ impl ValidatorLatencies {
     /// Updates the voter's prevote delay with an authenticated vote.
     pub(crate) fn note_vote(&mut self, now: Now, vote: &Vote) {
         // Only a prevote for a block shows when the voter had received and executed the proposal.
-        if vote.kind != VoteKind::Prevote || vote.block.is_none() {
+        if vote.kind != VoteKind::Prevote || vote.block_hash.is_none() {
             return;
         }
         let Some(proposal) = self

@@ -62,7 +62,7 @@
 //! After a restart, [`StartupDecision`] determines which lost blocks the node must regain first,
 //! and what its consensus log has lost. [`Driver::replay`] then takes the height to decide and the
 //! records of the log. It drops the records of other heights and epochs, and restores locks, votes
-//! and blocks from the rest. Votes are sent again, with new [`Message::copy_number`] numbers. Nothing of a
+//! and blocks from the rest. Votes are sent again, with new [`Message::gossip_dedup_nonce`] numbers. Nothing of a
 //! sealed epoch is replayed: the lock of such an epoch is read directly from the log.
 //!
 //! # Deviations
@@ -116,12 +116,13 @@ mod test_support;
 use axolotl_common::mutant;
 
 pub use amnesia::{
-    AmnesiaAnswer, KnownLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog, highest_votes,
+    AmnesiaCheckAnswer, KnownConsensusLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog,
+    highest_votes,
 };
 pub use attendance::{LastReceivedVote, LastSignedVote};
 pub use budget::max_build_budget;
 pub use deferred_relays::DeferredRelays;
-pub use driver::{Driver, Lock, MessageAdmission, MissingLockPart, StatedHead};
+pub use driver::{Driver, Lock, MessageAdmission, MissingLockPart, SealStatementHead};
 pub use effect::{BlockProposalFault, Effect, FatalError, order_as_one_turn};
 pub use frontier_proofs::PendingFrontierProofs;
 pub use hang::HangDetector;

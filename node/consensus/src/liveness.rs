@@ -28,24 +28,30 @@ const _: () = assert!(SUSPECT_DIVISOR < GATHER_DIVISOR);
 /// Returns the duration of a timer in a round, before any extension for latency or slow execution.
 pub(crate) fn timeout(timing: &ConsensusTiming, kind: TimerKind, round: Round) -> Duration {
     let step_timeout = |first_round_ms: u64| {
-        let growth_ms = timing.round_delta_ms.saturating_mul(u64::from(round.0));
+        let growth_ms = timing
+            .timeout_increase_per_round_ms
+            .saturating_mul(u64::from(round.0));
         let uncapped_ms = first_round_ms.saturating_add(growth_ms);
         Duration::from_millis(uncapped_ms.min(timing.max_timeout_ms))
     };
 
     match kind {
-        TimerKind::Propose => step_timeout(timing.propose_ms),
-        TimerKind::Prevote => step_timeout(timing.prevote_ms),
-        TimerKind::Precommit => step_timeout(timing.precommit_ms),
-        TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_ms),
+        TimerKind::Propose => step_timeout(timing.propose_timeout_ms),
+        TimerKind::Prevote => step_timeout(timing.prevote_timeout_ms),
+        TimerKind::Precommit => step_timeout(timing.precommit_timeout_ms),
+        TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_interval_ms),
         TimerKind::NextBlock => Duration::from_millis(timing.max_pause_ms()),
         TimerKind::EmptyBlock => {
             // This timer starts only after the pause between heights. Subtract the pause, so that
             // the two add up to the interval between empty blocks.
             Duration::from_millis(timing.empty_block_interval_ms - timing.max_pause_ms())
         }
-        TimerKind::GatherTransactions => Duration::from_millis(timing.propose_ms) / GATHER_DIVISOR,
-        TimerKind::DisconnectedLeader => Duration::from_millis(timing.propose_ms) / SUSPECT_DIVISOR,
+        TimerKind::GatherTransactions => {
+            Duration::from_millis(timing.propose_timeout_ms) / GATHER_DIVISOR
+        }
+        TimerKind::DisconnectedLeader => {
+            Duration::from_millis(timing.propose_timeout_ms) / SUSPECT_DIVISOR
+        }
         TimerKind::SyncDelay => SYNC_GRACE_PERIOD,
         TimerKind::AmnesiaRetry => AMNESIA_INTERVAL,
     }

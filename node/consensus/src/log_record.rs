@@ -98,9 +98,9 @@ pub struct BlockVerdict {
     /// The validator that signed the proposal.
     pub proposer: PublicKey,
     /// Hash of the block.
-    pub block: Hash,
+    pub block_hash: Hash,
     /// Whether the block may be voted for.
-    pub valid: bool,
+    pub is_valid: bool,
 }
 
 fn write_bytes<W: Write>(bytes: &Bytes, writer: &mut W) -> Result<(), borsh::io::Error> {

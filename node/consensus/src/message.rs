@@ -4,7 +4,7 @@
 //! signed bytes ([`Vote::sign_bytes`] and [`Proposal::sign_bytes`]). The chain itself is not
 //! transmitted, because the gossip topic already names it.
 //!
-//! Every message that a node sends has a new [`Message::copy_number`] number. Gossipsub drops bytes that
+//! Every message that a node sends has a new [`Message::gossip_dedup_nonce`] number. Gossipsub drops bytes that
 //! it has seen before, so without this number a repeated vote would never reach its receivers.
 
 use std::fmt;
@@ -48,7 +48,7 @@ pub struct RoundSignature {
     /// Prevote or precommit.
     pub kind: VoteKind,
     /// The block that was voted for; `None` for nil.
-    pub block: Option<Hash>,
+    pub block_hash: Option<Hash>,
     /// The voter.
     pub validator: PublicKey,
     /// Signature of the vote.
@@ -79,7 +79,7 @@ impl RoundCertificate {
                 height: self.height,
                 round: self.round,
                 kind: signature.kind,
-                block: signature.block,
+                block_hash: signature.block_hash,
                 validator: signature.validator,
             },
             signature: signature.signature,
@@ -159,7 +159,7 @@ impl fmt::Display for MessageKind {
 pub struct Message {
     /// The copy number, which keeps gossip from dropping a repetition as a duplicate. It differs
     /// between any two messages that one node sends, also across restarts, and is not signed.
-    pub copy_number: u64,
+    pub gossip_dedup_nonce: u64,
     /// The vote, proposal or certificate.
     pub payload: Payload,
 }

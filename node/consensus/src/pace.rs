@@ -52,11 +52,11 @@ pub(crate) struct BlockPacer {
     last_block_started_at: Option<Now>,
     /// How long the transactions of the last block had gathered, which is the time between the
     /// starts of the last two blocks. `None` until this node has started two blocks.
-    last_gather_time: Option<Duration>,
+    last_transaction_gather_time: Option<Duration>,
     /// How long after the start of the last block the next one may start.
     block_interval: Duration,
     /// Time in which [`BATCH_GAS`] arrives, at the rate of the last block and of the one before it.
-    batch_arrival_times: [Duration; 2],
+    times_to_gather_batch_gas: [Duration; 2],
     /// Number of transactions in the last block.
     last_block_transactions: usize,
     /// Gas that the last block used.
@@ -68,9 +68,9 @@ impl BlockPacer {
         Self {
             max_block_interval: timeout(timing, TimerKind::GatherTransactions, Round(0)),
             last_block_started_at: None,
-            last_gather_time: None,
+            last_transaction_gather_time: None,
             block_interval: Duration::ZERO,
-            batch_arrival_times: [Duration::MAX; 2],
+            times_to_gather_batch_gas: [Duration::MAX; 2],
             last_block_transactions: 0,
             last_block_gas: 0,
         }
@@ -132,7 +132,7 @@ impl BlockPacer {
         // Use the higher arrival rate of the last two blocks, which is the shorter time. A single
         // block may be empty only because the base fee was too high for the waiting transactions,
         // which says nothing about the load.
-        let [by_last_block, by_previous_block] = self.batch_arrival_times;
+        let [by_last_block, by_previous_block] = self.times_to_gather_batch_gas;
         let standard_batch_time = by_last_block.min(by_previous_block);
         let batch_time = standard_batch_time.saturating_mul(batch_gas) / BATCH_GAS;
 
@@ -156,7 +156,7 @@ impl BlockPacer {
 
     /// Records that this node starts to build a block.
     pub(crate) fn note_build_started(&mut self, now: Now) {
-        self.last_gather_time = self
+        self.last_transaction_gather_time = self
             .last_block_started_at
             .map(|started_at| now.saturating_sub(started_at));
         self.last_block_started_at = Some(now);
@@ -168,7 +168,7 @@ impl BlockPacer {
         self.last_block_transactions = transaction_count;
         self.last_block_gas = gas_used;
 
-        let Some(gather_time) = self.last_gather_time else {
+        let Some(gather_time) = self.last_transaction_gather_time else {
             return;
         };
 
@@ -178,7 +178,7 @@ impl BlockPacer {
             .saturating_mul(BATCH_GAS)
             .checked_div(u32::try_from(gas_used).unwrap_or(u32::MAX))
             .unwrap_or(Duration::MAX);
-        self.batch_arrival_times = [batch_time, self.batch_arrival_times[0]];
+        self.times_to_gather_batch_gas = [batch_time, self.times_to_gather_batch_gas[0]];
 
         // The interval before the next block is proportional to the load: the transactions of this
         // block, as a fraction of those that full load would have brought in the same time.
@@ -308,7 +308,8 @@ mod tests {
     }
 
     #[test]
-    fn the_proposer_does_not_wait_for_larger_blocks_if_no_transactions_queue_or_blocks_may_be_full() {
+    fn the_proposer_does_not_wait_for_larger_blocks_if_no_transactions_queue_or_blocks_may_be_full()
+    {
         let (mut pace, limit) = (
             BlockPacer::new(&ConsensusTiming::default()),
             Some(20_400_000),

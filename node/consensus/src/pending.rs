@@ -49,7 +49,7 @@ pub(crate) struct RecordCheckContext<'a> {
     /// The parameters that the chain follows and any that it has scheduled, as of the head.
     pub(crate) params: &'a ParamsSchedule,
     /// The settings of the genesis that limit which parameters a record may set.
-    pub(crate) fixed_params: &'a GenesisOnlyParams,
+    pub(crate) genesis_only_params: &'a GenesisOnlyParams,
 }
 
 /// The result of inserting a record that is not refused.
@@ -121,7 +121,7 @@ pub(crate) enum RecordDropReason {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRecord {
     /// The record, with all valid approvals that this node has received for it.
-    pub(crate) signed: Arc<SignedRecord>,
+    pub(crate) signed_record: Arc<SignedRecord>,
     /// When this node first received the record. The change delay runs from this time.
     pub(crate) received_at: Now,
 }
@@ -162,14 +162,14 @@ impl PendingRecords {
 
     /// Returns the pending record with the highest number.
     pub(crate) fn newest(&self) -> Option<&SignedRecord> {
-        self.records.last().map(|pending| &*pending.signed)
+        self.records.last().map(|pending| &*pending.signed_record)
     }
 
     /// Returns when this node first received the record, if it is pending.
     pub(crate) fn received_at(&self, signed: &SignedRecord) -> Option<Now> {
         self.records
             .iter()
-            .find(|pending| pending.signed.record == signed.record)
+            .find(|pending| pending.signed_record.record == signed.record)
             .map(|pending| pending.received_at)
     }
 
@@ -177,7 +177,7 @@ impl PendingRecords {
     pub(crate) fn is_superseded(&self, validators: &ValidatorSet, signed: &SignedRecord) -> bool {
         self.records
             .iter()
-            .any(|pending| supersedes(validators, &pending.signed, signed))
+            .any(|pending| supersedes(validators, &pending.signed_record, signed))
     }
 
     /// Checks a record from the registry or from a peer, and makes it pending. If the record is
@@ -203,9 +203,10 @@ impl PendingRecords {
         let same_record = self
             .records
             .iter_mut()
-            .find(|pending| pending.signed.record == signed.record);
+            .find(|pending| pending.signed_record.record == signed.record);
         if let Some(pending) = same_record {
-            let gained_approvals = context.merge_approvals(&mut pending.signed, &signed.approvals);
+            let gained_approvals =
+                context.merge_approvals(&mut pending.signed_record, &signed.approvals);
             return Ok(if gained_approvals {
                 PendingRecordInsertion::ApprovalsAdded
             } else {
@@ -235,12 +236,12 @@ impl PendingRecords {
         // add some. Keep only the approvals that verify.
         let mut verified_copy = Arc::new(SignedRecord {
             approvals: Vec::new(),
-            acknowledgements: Vec::new(),
+            draft_acknowledgements: Vec::new(),
             ..signed.clone()
         });
         context.merge_approvals(&mut verified_copy, &signed.approvals);
         let new_record = PendingRecord {
-            signed: verified_copy,
+            signed_record: verified_copy,
             received_at: now,
         };
 
@@ -250,12 +251,12 @@ impl PendingRecords {
             return Err(PlannedRecordRefusal::Superseded(signed.record.number));
         }
         self.records
-            .retain(|pending| !supersedes(context.validators, signed, &pending.signed));
+            .retain(|pending| !supersedes(context.validators, signed, &pending.signed_record));
 
         self.make_room_for(&new_record, would_vote_for)?;
         self.records.push(new_record);
         self.records
-            .sort_by_key(|pending| pending.signed.record.number);
+            .sort_by_key(|pending| pending.signed_record.record.number);
         Ok(PendingRecordInsertion::Inserted)
     }
 
@@ -281,18 +282,18 @@ impl PendingRecords {
             .iter()
             .enumerate()
             .filter(|(_, pending)| !would_vote_for(pending))
-            .min_by_key(|(_, pending)| rank(&pending.signed));
+            .min_by_key(|(_, pending)| rank(&pending.signed_record));
         let Some((index, evictable)) = lowest_evictable else {
             return Err(PlannedRecordRefusal::TooManyPending(
-                new_record.signed.record.number,
+                new_record.signed_record.record.number,
             ));
         };
 
-        let prefers_new_record =
-            would_vote_for(new_record) || rank(&new_record.signed) > rank(&evictable.signed);
+        let prefers_new_record = would_vote_for(new_record)
+            || rank(&new_record.signed_record) > rank(&evictable.signed_record);
         if !prefers_new_record {
             return Err(PlannedRecordRefusal::TooManyPending(
-                new_record.signed.record.number,
+                new_record.signed_record.record.number,
             ));
         }
 
@@ -311,10 +312,10 @@ impl PendingRecords {
         let target = self
             .records
             .iter_mut()
-            .find(|pending| is_target(&pending.signed))?;
+            .find(|pending| is_target(&pending.signed_record))?;
 
-        let gained_approvals = context.merge_approvals(&mut target.signed, approvals);
-        gained_approvals.then(|| Arc::clone(&target.signed))
+        let gained_approvals = context.merge_approvals(&mut target.signed_record, approvals);
+        gained_approvals.then(|| Arc::clone(&target.signed_record))
     }
 
     /// Drops the records that no block above the new head may carry, for example because they have
@@ -326,11 +327,11 @@ impl PendingRecords {
         let mut dropped = Vec::new();
 
         self.records.retain(|pending| {
-            let Err(fault) = context.check_block_may_carry(&pending.signed) else {
+            let Err(fault) = context.check_block_may_carry(&pending.signed_record) else {
                 return true;
             };
 
-            let epoch = pending.signed.record.number;
+            let epoch = pending.signed_record.record.number;
             let reason = if epoch == context.validators.epoch() {
                 RecordDropReason::InForce
             } else {
@@ -383,7 +384,7 @@ impl RecordCheckContext<'_> {
         }
         if let Some(change) = signed.record.kind.params() {
             self.params
-                .with_change(change, self.next_height, self.fixed_params)?;
+                .with_change(change, self.next_height, self.genesis_only_params)?;
         }
         Ok(())
     }

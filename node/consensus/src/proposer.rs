@@ -26,7 +26,7 @@ use crate::mutant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderTerms {
     /// The height of the genesis block, from which terms are counted.
-    pub origin: Origin,
+    pub genesis_height: Origin,
     /// Length of a term, in blocks.
     pub term_blocks: u64,
     /// Number of blocks into a term from which a leader may name its successor; `None` if the chain
@@ -37,9 +37,9 @@ pub struct LeaderTerms {
 impl From<&GenesisDocument> for LeaderTerms {
     fn from(genesis: &GenesisDocument) -> Self {
         Self {
-            origin: genesis.origin(),
+            genesis_height: genesis.origin(),
             term_blocks: genesis.axolotl().leader_term_blocks,
-            min_term_blocks: genesis.axolotl().min_term_blocks,
+            min_term_blocks: genesis.axolotl().min_leader_term_blocks,
         }
     }
 }
@@ -48,7 +48,7 @@ impl LeaderTerms {
     /// Returns the number of the term that contains a height, and the height's offset in that term.
     fn term_and_offset(self, height: Height) -> (u64, u64) {
         let term_length = self.term_blocks.max(1);
-        let since_origin = self.origin.blocks_up_to(height);
+        let since_origin = self.genesis_height.blocks_up_to(height);
         (since_origin / term_length, since_origin % term_length)
     }
 
@@ -209,7 +209,7 @@ mod tests {
                 Some(key(members[0]).public().prefix()),
                 previous.as_ref(),
                 LeaderTerms {
-                    origin: Origin::ZERO,
+                    genesis_height: Origin::ZERO,
                     term_blocks: *term,
                     min_term_blocks: None,
                 },
@@ -224,7 +224,7 @@ mod tests {
         let (validators, builder) = (set(0, &[1, 2, 3, 4]), key(1).public());
         for start in [7, (5 << 32) + 3] {
             let terms = LeaderTerms {
-                origin: Origin::at(Height(start)),
+                genesis_height: Origin::at(Height(start)),
                 term_blocks: 10,
                 min_term_blocks: Some(3),
             };
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn a_successor_named_by_the_leader_takes_over_only_after_the_terms_minimum_number_of_blocks() {
         let terms = LeaderTerms {
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             term_blocks: 10,
             min_term_blocks: Some(3),
         };

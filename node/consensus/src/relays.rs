@@ -1,7 +1,7 @@
 //! Limits how often a node relays the same message to its peers.
 //!
 //! A *statement* is the signed content of a message: a vote, a proposal or a certificate.
-//! Validators repeat their statements, each time with another [`Message::copy_number`] number. Those
+//! Validators repeat their statements, each time with another [`Message::gossip_dedup_nonce`] number. Those
 //! repetitions must be relayed, because a peer that the author cannot reach depends on them.
 //!
 //! But the signature does not cover the copy number. Any peer that receives a vote can make
@@ -68,7 +68,7 @@ impl RelayedMessageKey {
 pub struct RelayLimiter {
     interval: Duration,
     /// For each key, the blocks that its statements support, and when each was last relayed.
-    relayed_statements: BTreeMap<RelayedMessageKey, Vec<(Option<Hash>, Now)>>,
+    relay_times_by_message: BTreeMap<RelayedMessageKey, Vec<(Option<Hash>, Now)>>,
 }
 
 impl RelayLimiter {
@@ -77,7 +77,7 @@ impl RelayLimiter {
     pub fn new(interval: Duration) -> Self {
         Self {
             interval,
-            relayed_statements: BTreeMap::new(),
+            relay_times_by_message: BTreeMap::new(),
         }
     }
 
@@ -92,7 +92,7 @@ impl RelayLimiter {
         }
 
         let block = supported_block(message);
-        let relayed_blocks = self.relayed_statements.entry(key).or_default();
+        let relayed_blocks = self.relay_times_by_message.entry(key).or_default();
 
         // A message with the same key and block as an earlier one is a repetition. It is relayed
         // again only after the interval.
@@ -117,18 +117,18 @@ impl RelayLimiter {
     fn forget_below(&mut self, height: Height) {
         let first_to_keep = RelayedMessageKey::first_of_height(height);
         let has_older_keys = self
-            .relayed_statements
+            .relay_times_by_message
             .first_key_value()
             .is_some_and(|(oldest, _)| *oldest < first_to_keep);
         if has_older_keys {
-            self.relayed_statements = self.relayed_statements.split_off(&first_to_keep);
+            self.relay_times_by_message = self.relay_times_by_message.split_off(&first_to_keep);
         }
     }
 
     /// Evicts another key if that is necessary to store `key`. Returns whether `key` can be stored.
     fn make_room_for(&mut self, key: &RelayedMessageKey) -> bool {
-        if self.relayed_statements.len() < MAX_STATEMENT_KEYS
-            || self.relayed_statements.contains_key(key)
+        if self.relay_times_by_message.len() < MAX_STATEMENT_KEYS
+            || self.relay_times_by_message.contains_key(key)
         {
             return true;
         }
@@ -136,11 +136,11 @@ impl RelayLimiter {
         // Give up the key that is farthest ahead, which may be the new one. Otherwise a flood of
         // votes for later rounds could displace those of the round that decides the height.
         let has_key_farther_ahead = self
-            .relayed_statements
+            .relay_times_by_message
             .last_key_value()
             .is_some_and(|(farthest, _)| farthest > key);
         if has_key_farther_ahead {
-            self.relayed_statements.pop_last();
+            self.relay_times_by_message.pop_last();
         }
         has_key_farther_ahead
     }
@@ -149,11 +149,11 @@ impl RelayLimiter {
 /// Returns the block that a message supports; `None` for a nil vote or a round certificate.
 fn supported_block(message: &Message) -> Option<Hash> {
     match &message.payload {
-        Payload::Vote(vote) => vote.vote.block,
-        Payload::Proposal { proposal, .. } => Some(proposal.proposal.block),
-        Payload::Polka(polka) => Some(polka.block),
+        Payload::Vote(vote) => vote.vote.block_hash,
+        Payload::Proposal { proposal, .. } => Some(proposal.proposal.block_hash),
+        Payload::Polka(polka) => Some(polka.block_hash),
         Payload::Round(_) => None,
-        Payload::Decided(certificate) => Some(certificate.block),
+        Payload::Decided(certificate) => Some(certificate.block_hash),
     }
 }
 
@@ -175,13 +175,13 @@ mod tests {
             height: Height(height),
             round: Round(round),
             kind: VoteKind::Prevote,
-            block: block.map(|block| Hash([block; 32])),
+            block_hash: block.map(|block| Hash([block; 32])),
             validator: key(author).public(),
         };
         let signature = Signature([0; 64]);
         let payload = Payload::Vote(SignedVote { vote, signature });
         Message {
-            copy_number: copy,
+            gossip_dedup_nonce: copy,
             payload,
         }
     }
@@ -220,7 +220,7 @@ mod tests {
     fn each_kind_of_round_certificate_is_rate_limited_separately() {
         let mut relays = RelayLimiter::new(INTERVAL);
         let certificate = |kind| Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload: Payload::Round(RoundCertificate {
                 epoch: Epoch(0),
                 height: Height(5),
@@ -242,13 +242,13 @@ mod tests {
         for round in 1..=rounds {
             relays.should_relay(now, Height(5), &vote(1, 5, round, None, 0));
         }
-        assert_eq!(relays.relayed_statements.len(), MAX_STATEMENT_KEYS);
+        assert_eq!(relays.relay_times_by_message.len(), MAX_STATEMENT_KEYS);
         assert!(!relays.should_relay(now, Height(5), &vote(1, 5, rounds + 1, None, 0)));
         assert!(relays.should_relay(now, Height(5), &vote(2, 5, 0, None, 0)));
-        assert_eq!(relays.relayed_statements.len(), MAX_STATEMENT_KEYS);
+        assert_eq!(relays.relay_times_by_message.len(), MAX_STATEMENT_KEYS);
         assert!(relays.should_relay(now, Height(6), &vote(1, 6, 0, None, 0)));
         assert_eq!(
-            relays.relayed_statements.len(),
+            relays.relay_times_by_message.len(),
             1,
             "lower heights are forgotten"
         );

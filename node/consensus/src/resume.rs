@@ -21,7 +21,7 @@ use axolotl_common::{
 use bytes::Bytes;
 
 use crate::{
-    amnesia::{KnownLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog},
+    amnesia::{KnownConsensusLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog},
     input::HeightStart,
     log_record::{LogEntry, LogRecord},
     message::SignedVote,
@@ -63,7 +63,7 @@ pub struct StartupDiskState {
     /// head's height on.
     pub epoch_records: Vec<SignedRecord>,
     /// The losses that an earlier run has stored.
-    pub stored_amnesia: KnownLogLosses,
+    pub persisted_log_losses: KnownConsensusLogLosses,
 }
 
 /// The decision at startup. See the [module](self).
@@ -74,10 +74,10 @@ pub struct StartupDecision {
     /// The highest block that the node is known to have had.
     pub highest_block_ever_held: Height,
     /// How far the node's own votes reach in its consensus log.
-    pub log_end: OwnVoteLogRange,
+    pub logged_own_votes: OwnVoteLogRange,
     /// What the consensus log has lost. This is final only if the action is
     /// [`StartupAction::StartConsensus`].
-    pub amnesia: KnownLogLosses,
+    pub log_losses: KnownConsensusLogLosses,
 }
 
 impl StartupDecision {
@@ -109,7 +109,7 @@ impl StartupDecision {
             .filter(|own| own.vote.epoch >= epoch)
             .max_by_key(|own| own.vote.signing_order());
         let log_end = OwnVoteLogRange {
-            complete_from: (next.height, epoch),
+            must_hold_votes_from: (next.height, epoch),
             highest_own_vote,
         };
 
@@ -139,10 +139,10 @@ impl StartupDecision {
         Self {
             action,
             highest_block_ever_held: disk.highest_block_ever_held.max(last_decided_height),
-            log_end,
-            amnesia: KnownLogLosses {
+            logged_own_votes: log_end,
+            log_losses: KnownConsensusLogLosses {
                 lost_votes,
-                lost_seal: disk.stored_amnesia.lost_seal,
+                lost_seal_epoch: disk.persisted_log_losses.lost_seal_epoch,
             },
         }
     }
@@ -207,7 +207,7 @@ impl StartupDiskState {
 
     /// Returns the loss of votes that an earlier run has stored, unless it is out of date.
     fn stored_loss(&self) -> Option<VotesLostFromLog> {
-        let loss = self.stored_amnesia.lost_votes?;
+        let loss = self.persisted_log_losses.lost_votes?;
 
         // Older releases vote without clearing the stored loss. So if the log has a vote above the
         // loss, the node has run such a release in the meantime, and the loss no longer applies.
@@ -310,7 +310,7 @@ fn adopted_block(
     log_records: &[LogRecord],
 ) -> Option<(FinalityProof, Bytes)> {
     let handover = signed.record.handover.as_deref()?;
-    if !handover.is_base_adopted || mutant!(AdoptedBlockUnproven) {
+    if !handover.finalizes_locked_base_block || mutant!(AdoptedBlockUnproven) {
         return None;
     }
 
@@ -347,7 +347,7 @@ fn decided_block(
             }
             LogEntry::Vote(signed) if signed.vote.kind == VoteKind::Precommit => {
                 precommits
-                    .entry((signed.vote.round, signed.vote.block))
+                    .entry((signed.vote.round, signed.vote.block_hash))
                     .or_default()
                     .insert(signed.vote.validator, signed.signature);
             }
@@ -367,7 +367,7 @@ fn decided_block(
             epoch,
             height,
             round,
-            block,
+            block_hash: block,
             signatures: signatures.into_iter().collect(),
         };
         if certificate.verify(chain, validators).is_ok() || mutant!(RegainedWithoutQuorum) {

@@ -51,7 +51,7 @@ use axolotl_common::{
     ApprovableDecision, Authority, ChainRef, Fork, GenesisAuthorities, Member, NodeId,
     ParamsChange, PublicKey, SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
-    membership::{MovedSeats, RecordKind, leaves_room_for_recovery},
+    membership::{RecordKind, SeatChangeCounts, leaves_room_for_recovery},
     owners::{OwnerFault, SeatEntitlement, check_consent, deciding_owners},
     params::{GenesisOnlyParams, ParamsFault},
     registry_api::NO_LIVE_QUORUM,
@@ -68,13 +68,13 @@ pub struct SeatChangeRules {
     pub authorities: GenesisAuthorities,
     /// How long a validator must have known a change before it votes for it, unless rule 6 of the
     /// [module](self) allows the change at once.
-    pub change_delay: Duration,
+    pub unapproved_change_delay: Duration,
     /// The newest fork that the genesis names.
     pub genesis_fork: Fork,
     /// The newest fork that this release can follow.
-    pub newest_fork: Fork,
+    pub newest_supported_fork: Fork,
     /// The settings of the genesis that limit which parameters a record may set.
-    pub fixed_params: GenesisOnlyParams,
+    pub genesis_only_params: GenesisOnlyParams,
 }
 
 impl From<&GenesisDocument> for SeatChangeRules {
@@ -82,10 +82,10 @@ impl From<&GenesisDocument> for SeatChangeRules {
         let axolotl = genesis.axolotl();
         Self {
             authorities: axolotl.authorities(),
-            change_delay: axolotl.change_delay(),
+            unapproved_change_delay: axolotl.change_delay(),
             genesis_fork: Fork::of_genesis(genesis),
-            newest_fork: Fork::NEWEST,
-            fixed_params: genesis.into(),
+            newest_supported_fork: Fork::NEWEST,
+            genesis_only_params: genesis.into(),
         }
     }
 }
@@ -194,10 +194,10 @@ pub(crate) struct SeatChangeContext<'a> {
     pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
     /// See [`PeerLivenessView::is_live`].
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`PeerLivenessView::has_fixed_administrators`].
-    pub(crate) has_fixed_administrators: bool,
-    /// See [`PeerLivenessView::has_adopted_short_signatures`].
-    pub(crate) has_adopted_short_signatures: bool,
+    /// See [`PeerLivenessView::admins_forbid_replacement`].
+    pub(crate) admins_forbid_replacement: bool,
+    /// See [`PeerLivenessView::authority_signs_short_form`].
+    pub(crate) authority_signs_short_form: bool,
 }
 
 impl SeatChangeContext<'_> {
@@ -231,7 +231,7 @@ impl SeatChangeContext<'_> {
             return Err(SeatChangeObjection::NoNumberLeftForRecovery);
         }
 
-        if self.has_fixed_administrators && replaces_administrators(signed) {
+        if self.admins_forbid_replacement && replaces_administrators(signed) {
             return Err(SeatChangeObjection::AdministratorsNotOptedIn);
         }
 
@@ -255,12 +255,12 @@ impl SeatChangeContext<'_> {
         }
 
         let is_immediate = self.is_immediate(signed, &decision) || mutant!(ChangeDelayIgnored);
-        if is_immediate || self.rules.change_delay.is_zero() {
+        if is_immediate || self.rules.unapproved_change_delay.is_zero() {
             return Ok(());
         }
 
         // Any other change waits for the change delay, unless the offline keys approve it.
-        let time_left = self.rules.change_delay.saturating_sub(known_for);
+        let time_left = self.rules.unapproved_change_delay.saturating_sub(known_for);
         if time_left.is_zero() || self.has_offline_approval(signed, &decision) {
             self.check_live_quorum(&signed.record.members)
         } else {
@@ -286,7 +286,7 @@ impl SeatChangeContext<'_> {
         // verify it. It is allowed only once the chain has enabled it, and in the record that does
         // so.
         let allows_short_form =
-            self.has_adopted_short_signatures || signed.record.enables_short_form();
+            self.authority_signs_short_form || signed.record.enables_short_form();
         let used_short_form = |authority: Authority| {
             signed.form(self.chain, &authority.key) == Some(SignatureForm::Short)
         };
@@ -300,7 +300,7 @@ impl SeatChangeContext<'_> {
 
     /// Checks that this release supports the fork that the record activates, if it activates one.
     fn check_fork_is_supported(&self, signed: &SignedRecord) -> Result<(), SeatChangeObjection> {
-        let newest = self.rules.newest_fork;
+        let newest = self.rules.newest_supported_fork;
         if let Some(fork) = activated_fork(signed)
             && fork > newest
             && !mutant!(UnknownForkActivated)
@@ -379,7 +379,7 @@ impl SeatChangeContext<'_> {
         }
 
         let moved_seats = self.moved_seats(signed, decision);
-        let moves_no_seat = moved_seats.gained_count + moved_seats.lost_count == 0;
+        let moves_no_seat = moved_seats.joining_validators + moved_seats.leaving_validators == 0;
         if moves_no_seat && self.is_needless(signed, decision) && !mutant!(RenumberedAtOnce) {
             return false;
         }
@@ -388,14 +388,18 @@ impl SeatChangeContext<'_> {
     }
 
     /// Counts the nodes that gain or lose a seat by the record.
-    fn moved_seats(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> MovedSeats {
+    fn moved_seats(
+        &self,
+        signed: &SignedRecord,
+        decision: &ApprovableDecision,
+    ) -> SeatChangeCounts {
         let old_members = self.validators.members();
         let new_members = &signed.record.members;
-        let mut moved_seats = MovedSeats {
-            gained_count: members_not_in(new_members, old_members).count(),
-            lost_count: 0,
-            lost_with_approval: 0,
-            lost_and_replaceable: 0,
+        let mut moved_seats = SeatChangeCounts {
+            joining_validators: members_not_in(new_members, old_members).count(),
+            leaving_validators: 0,
+            leaving_with_own_approval: 0,
+            leaving_without_change_delay: 0,
         };
 
         for leaving in members_not_in(old_members, new_members) {
@@ -406,9 +410,9 @@ impl SeatChangeContext<'_> {
                 || self.validators.is_vacant(key)
                 || self.validators.is_revoked(key);
 
-            moved_seats.lost_count += 1;
-            moved_seats.lost_with_approval += usize::from(has_approved);
-            moved_seats.lost_and_replaceable += usize::from(may_be_replaced_at_once);
+            moved_seats.leaving_validators += 1;
+            moved_seats.leaving_with_own_approval += usize::from(has_approved);
+            moved_seats.leaving_without_change_delay += usize::from(may_be_replaced_at_once);
         }
 
         moved_seats
@@ -473,7 +477,7 @@ fn activated_fork(signed: &SignedRecord) -> Option<Fork> {
 /// Returns whether the record sets the administrators of the chain's permissions.
 fn replaces_administrators(signed: &SignedRecord) -> bool {
     let request = signed.record.kind.params().and_then(ParamsChange::request);
-    request.is_some_and(|request| request.values.administrators.is_some())
+    request.is_some_and(|request| request.new_values.administrator_changes.is_some())
 }
 
 /// Returns whether this member of the record only stands in for an owner's vacant seat.
@@ -488,7 +492,7 @@ fn is_placeholder(member: &Member, signed: &SignedRecord) -> bool {
         .members
         .iter()
         .zip(&ownership.seats)
-        .any(|(holder, seat)| holder == member && seat.tenure == SeatEntitlement::Vacant)
+        .any(|(holder, seat)| holder == member && seat.entitlement == SeatEntitlement::Vacant)
 }
 
 /// Returns those of `members` that have no seat among `others`.

@@ -3,7 +3,7 @@
 //! A *statement* is a proposal, a prevote or a precommit. Its *position* is its epoch, height,
 //! round and kind.
 //!
-//! The [`ConsensusSigner`] and its [`SigningGuard`] are a second line of defence against double
+//! The [`ConsensusSigner`] and its [`DoubleSignGuard`] are a second line of defence against double
 //! signing. Whatever the consensus core asks for, the key never signs two different statements for
 //! one position, and signs nothing new at or below the highest position at which it has signed.
 
@@ -77,12 +77,12 @@ impl SigningPosition {
 
 /// The statements that this node has signed at the current height and epoch.
 #[derive(Debug, Default)]
-struct SigningGuard {
+struct DoubleSignGuard {
     /// The SHA-256 digest of each signed message, by round and kind.
     digests_by_round: BTreeMap<Round, BTreeMap<SignedMessageKind, Hash>>,
 }
 
-impl SigningGuard {
+impl DoubleSignGuard {
     /// Records a vote or proposal that is about to be signed. Returns `false` if it contradicts an
     /// earlier one, or if its round is so old that the earlier ones have been forgotten.
     fn admit(&mut self, round: Round, kind: SignedMessageKind, message: &[u8]) -> bool {
@@ -129,7 +129,7 @@ pub(crate) struct ConsensusSigner {
     chain: ChainRef,
     key: KeyPair,
     own_key: PublicKey,
-    guard: SigningGuard,
+    guard: DoubleSignGuard,
     /// The highest position at which this key has signed, in this process or according to the log.
     highest_signed: Option<SigningPosition>,
 }
@@ -141,7 +141,7 @@ impl ConsensusSigner {
             chain,
             key,
             own_key: public_key,
-            guard: SigningGuard::default(),
+            guard: DoubleSignGuard::default(),
             highest_signed: None,
         }
     }
@@ -154,7 +154,7 @@ impl ConsensusSigner {
     /// Forgets the statements of the previous height. The highest signed position is kept, so that
     /// nothing more can be signed below it.
     pub(crate) fn reset_for_new_height(&mut self) {
-        self.guard = SigningGuard::default();
+        self.guard = DoubleSignGuard::default();
     }
 
     /// Records one of this node's votes while the log of the current height is replayed. Returns
@@ -299,7 +299,7 @@ mod tests {
             height: Height(5),
             round: Round(round),
             kind: VoteKind::Prevote,
-            block,
+            block_hash: block,
             validator: key(1).public(),
         }
     }

@@ -13,7 +13,7 @@ use crate::input::BlockSummary;
 /// times: when a proposal arrives, when it is processed, and before its block is executed.
 #[derive(Debug)]
 pub(crate) struct BlockSummaryCache {
-    read_summary: fn(&[u8]) -> Option<BlockSummary>,
+    read_block_summary: fn(&[u8]) -> Option<BlockSummary>,
     newest: Option<(Bytes, BlockSummary)>,
 }
 
@@ -21,7 +21,7 @@ impl BlockSummaryCache {
     /// Creates an empty cache that reads blocks with `read_summary`.
     pub(crate) fn new(read_summary: fn(&[u8]) -> Option<BlockSummary>) -> Self {
         Self {
-            read_summary,
+            read_block_summary: read_summary,
             newest: None,
         }
     }
@@ -41,7 +41,7 @@ impl BlockSummaryCache {
             return Some(summary);
         }
 
-        let summary = (self.read_summary)(block)?;
+        let summary = (self.read_block_summary)(block)?;
         self.newest = Some((block.clone(), summary));
         Some(summary)
     }

@@ -5,7 +5,7 @@ use axolotl_common::{
     QuorumRule, ValidatorSet, VolumeId, membership::RecordKind,
 };
 
-use crate::{AmnesiaAnswer, Input, SignedVote};
+use crate::{AmnesiaCheckAnswer, Input, SignedVote};
 
 pub(crate) fn key(number: u8) -> KeyPair {
     KeyPair::from_seed(&[number; 32])
@@ -42,7 +42,7 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
 
 /// Returns a fit peer's answer to the amnesia check.
 pub(crate) fn testimony(from: PublicKey, highest_vote: Option<SignedVote>) -> Input {
-    Input::HighestVoteSeen(AmnesiaAnswer {
+    Input::HighestVoteSeen(AmnesiaCheckAnswer {
         from,
         highest_vote,
         head_height: Height(0),

@@ -15,9 +15,10 @@ use bytes::Bytes;
 
 use crate::{
     agent::{
-        self, Agent, AgentConfig, AgentEvent, AgentInput, LocalView, SealVetoTiming, Unfitness,
+        self, Agent, AgentConfig, AgentEvent, AgentInput, LocalView, SealVetoTiming,
+        UnfitToVoteReason,
     },
-    amnesia::KnownLogLosses,
+    amnesia::KnownConsensusLogLosses,
     driver::{Driver, MessageAdmission},
     effect::Effect,
     heartbeats::{Heartbeats, SignedHeartbeat},
@@ -38,13 +39,13 @@ pub struct Validator {
     agent: Agent,
     pending_records: PendingRecords,
     /// What the agent's last input said about the chain and the peers.
-    seat_outlook: PeerLivenessView,
-    record_backoff: RecordProposalBackoff,
+    peer_liveness: PeerLivenessView,
+    record_proposal_backoff: RecordProposalBackoff,
     /// `None` while the chain's timing needs no heartbeats.
     heartbeats: Option<Heartbeats>,
     /// How long the veto against a seal lasts, unless heartbeats prove that the missing validators
     /// have exited.
-    full_veto_duration: Duration,
+    full_seal_veto_period: Duration,
 }
 
 /// Exponential back-off for putting pending records into this node's blocks. A record that the
@@ -65,11 +66,11 @@ impl Validator {
         Self {
             agent: Agent::new(agent_config, config.chain),
             heartbeats: Heartbeats::new(&config),
-            full_veto_duration: Duration::from_millis(config.timing.seal_veto_ms),
+            full_seal_veto_period: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
             pending_records: PendingRecords::default(),
-            seat_outlook: PeerLivenessView::default(),
-            record_backoff: RecordProposalBackoff::default(),
+            peer_liveness: PeerLivenessView::default(),
+            record_proposal_backoff: RecordProposalBackoff::default(),
         }
     }
 
@@ -79,7 +80,7 @@ impl Validator {
     }
 
     /// Restores what the consensus log is known to have lost. See [`Driver::restore_amnesia`].
-    pub fn restore_amnesia(&mut self, amnesia: KnownLogLosses) {
+    pub fn restore_amnesia(&mut self, amnesia: KnownConsensusLogLosses) {
         self.driver.restore_amnesia(amnesia);
     }
 
@@ -134,7 +135,7 @@ impl Validator {
                 self.driver.step(now, withheld)
             }
             Input::BeginHeight(start) => {
-                self.record_backoff
+                self.record_proposal_backoff
                     .on_new_height(start.height, &self.pending_records);
                 self.enter_height(|driver| driver.step(now, Input::BeginHeight(start)))
             }
@@ -157,7 +158,7 @@ impl Validator {
         // Only inputs for the agent carry `node_view`, which has the state of the peers. Save what
         // is needed to judge a change of the validators later, when a block is built or checked.
         let node_view = &input.node_view;
-        self.seat_outlook = PeerLivenessView::from(node_view);
+        self.peer_liveness = PeerLivenessView::from(node_view);
         let connected_peers = node_view.connected_peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected_peers);
 
@@ -207,7 +208,7 @@ impl Validator {
     fn veto_timing(&self, now: Now, node_view: &LocalView) -> SealVetoTiming {
         let Some(heartbeats) = &self.heartbeats else {
             return SealVetoTiming {
-                duration: self.full_veto_duration,
+                veto_period: self.full_seal_veto_period,
                 time_since_quorum_heartbeats: None,
             };
         };
@@ -215,12 +216,12 @@ impl Validator {
         // The veto is shorter once enough validators have seen enough others exit, because no
         // quorum can be intact then.
         let duration = match heartbeats.exit_veto(now, &self.driver, node_view) {
-            Some(exit_veto) => exit_veto.min(self.full_veto_duration),
-            None => self.full_veto_duration,
+            Some(exit_veto) => exit_veto.min(self.full_seal_veto_period),
+            None => self.full_seal_veto_period,
         };
 
         SealVetoTiming {
-            duration,
+            veto_period: duration,
             time_since_quorum_heartbeats: heartbeats.time_since_quorum_contact(now),
         }
     }
@@ -229,7 +230,7 @@ impl Validator {
     /// carries a planned record, and only while no quorum supports that block.
     fn objection_to(&self, now: Now, block: &Hash) -> Option<SeatChangeObjection> {
         let block_bytes = self.driver.block_with_refusable_record(block)?;
-        let signed = (self.agent.config().planned_record_in)(block_bytes)?;
+        let signed = (self.agent.config().read_planned_record_from_block)(block_bytes)?;
 
         // The delay before a change counts from when this node first saw the record. For a record
         // that it first sees in this block, the delay starts now.
@@ -254,16 +255,16 @@ impl Validator {
 
         let seat_view = SeatChangeContext {
             chain: self.agent.chain(),
-            rules: &self.agent.config().seat_rules,
-            obeyed_authority_generation: self.seat_outlook.obeyed_authority_generation,
+            rules: &self.agent.config().seat_change_rules,
+            obeyed_authority_generation: self.peer_liveness.obeyed_authority_generation,
             validators,
             is_silent: &|key| self.driver.is_silent(now, key),
             is_live: &|key| {
-                self.seat_outlook
+                self.peer_liveness
                     .is_live(&self.driver, now, validators, key)
             },
-            has_fixed_administrators: self.seat_outlook.has_fixed_administrators,
-            has_adopted_short_signatures: self.seat_outlook.has_adopted_short_signatures,
+            admins_forbid_replacement: self.peer_liveness.admins_forbid_replacement,
+            authority_signs_short_form: self.peer_liveness.authority_signs_short_form,
         };
         seat_view.judge(signed, now.saturating_sub(received_at))
     }
@@ -287,7 +288,7 @@ impl Validator {
                 && (*round == Round(0) || mutant!(OfferedInEveryRound))
             {
                 *record = self.record_to_propose(now).cloned();
-                self.record_backoff.last_proposed = record
+                self.record_proposal_backoff.last_proposed = record
                     .as_ref()
                     .map(|signed| (*height, signed.record.number));
             }
@@ -299,20 +300,21 @@ impl Validator {
     /// Returns the planned record that this node would put into a block now: the newest pending one
     /// for which it would vote itself.
     pub fn record_to_propose(&self, now: Now) -> Option<&Arc<SignedRecord>> {
-        let is_backing_off = self.driver.height() < Some(self.record_backoff.resume_at_height);
+        let is_backing_off =
+            self.driver.height() < Some(self.record_proposal_backoff.resume_at_height);
         if is_backing_off && !mutant!(OfferedWithoutRest) {
             return None;
         }
 
         let would_vote_for = |pending: &PendingRecord| {
-            let judgement = self.judge_change(now, &pending.signed, pending.received_at);
+            let judgement = self.judge_change(now, &pending.signed_record, pending.received_at);
             judgement.is_ok() || mutant!(OfferedUnjudged)
         };
         self.pending_records
             .all()
             .iter()
             .rfind(|pending| would_vote_for(pending))
-            .map(|pending| &pending.signed)
+            .map(|pending| &pending.signed_record)
     }
 
     /// Returns whether to admit a message, without processing it. See [`Driver::judge`].
@@ -338,9 +340,9 @@ impl Validator {
     ) -> Vec<(Arc<SignedRecord>, Option<SeatChangeObjection>)> {
         let with_objection = |pending: &PendingRecord| {
             let objection = self
-                .judge_change(now, &pending.signed, pending.received_at)
+                .judge_change(now, &pending.signed_record, pending.received_at)
                 .err();
-            (Arc::clone(&pending.signed), objection)
+            (Arc::clone(&pending.signed_record), objection)
         };
         self.pending_records
             .all()
@@ -365,7 +367,7 @@ impl Validator {
     }
 
     /// Returns why this node's consensus log or volume keeps it from voting.
-    pub fn unfitness(&self) -> Option<Unfitness> {
+    pub fn unfitness(&self) -> Option<UnfitToVoteReason> {
         agent::unfitness(&self.driver)
     }
 }
@@ -383,7 +385,7 @@ impl RecordProposalBackoff {
         let is_still_pending = pending
             .all()
             .iter()
-            .any(|record| record.signed.record.number == proposed_epoch);
+            .any(|record| record.signed_record.record.number == proposed_epoch);
 
         if is_still_pending {
             // No quorum voted for the record. Wait twice as many heights as after the last failure.

@@ -13,7 +13,7 @@
 //!   leader that never received the transaction would go on leading with empty blocks.
 //! - A peer that connects is sent the transactions in the pool. A peer that is still syncing then
 //!   discards most of them, and [fetches the pool](pool_sync) later.
-//! - After a restart, the transactions in the pool's journal return to the pool ([`JournalReadmission`]).
+//! - After a restart, the transactions in the pool's journal return to the pool ([`TxJournalReadmission`]).
 //!   They are gossiped again once this node has caught up.
 
 mod early;
@@ -104,17 +104,17 @@ const READMISSION_ATTEMPTS: u32 = 15;
 const READMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A batch of encoded transactions from a peer, which waits to be decoded.
-struct PeerBatch {
+struct PeerTransactionBatch {
     from: PublicKey,
     transactions: Vec<Bytes>,
     /// Identifies the gossip message. `None` if the peer sent the batch directly.
-    token: Option<MessageToken>,
+    gossip_token: Option<MessageToken>,
     _reservation: InboxReservation,
 }
 
 /// A gossiped batch that added transactions to the pool, and may have to be relayed.
 struct BatchAwaitingRelay {
-    token: MessageToken,
+    gossip_token: MessageToken,
     queued_at: Instant,
     /// The transactions that the batch added to the pool.
     new_hashes: Vec<B256>,
@@ -128,19 +128,19 @@ pub struct TransactionGossip {
     /// Transactions of this node's clients that wait to be gossiped.
     outbox: mpsc::Sender<Tx>,
     /// Batches from peers that wait to be decoded.
-    inbox: mpsc::Sender<PeerBatch>,
+    inbox: mpsc::Sender<PeerTransactionBatch>,
     inbox_budget: InboxBudget,
     relay_queue: mpsc::Sender<BatchAwaitingRelay>,
     retry_queue: TxRetryQueue,
     network: Network,
-    spans: Spans,
+    tracing_spans: Spans,
 }
 
 /// The tasks that process transactions from clients and peers.
 pub struct TransactionTasks {
     handle: TransactionGossip,
     outbox: mpsc::Receiver<Tx>,
-    inbox: mpsc::Receiver<PeerBatch>,
+    inbox: mpsc::Receiver<PeerTransactionBatch>,
     relay_queue: mpsc::Receiver<BatchAwaitingRelay>,
     retry_queue: early::RetryQueueReceiver,
 }
@@ -166,7 +166,7 @@ pub fn new(
         relay_queue: relay_sender,
         retry_queue: early_sender,
         network,
-        spans,
+        tracing_spans: spans,
     };
     let tasks = TransactionTasks {
         handle: handle.clone(),
@@ -202,10 +202,10 @@ impl TransactionGossip {
             .inbox_budget
             .reserve(batch_bytes)
             .is_some_and(|reservation| {
-                let peer_batch = PeerBatch {
+                let peer_batch = PeerTransactionBatch {
                     from,
                     transactions: batch,
-                    token,
+                    gossip_token: token,
                     _reservation: reservation,
                 };
                 self.inbox.try_send(peer_batch).is_ok()
@@ -248,7 +248,7 @@ impl TransactionGossip {
                 if !added.executable {
                     self.txpool.advance(&sender, self.sender_state(sender));
                 }
-                self.spans.pooled(hash.0);
+                self.tracing_spans.pooled(hash.0);
                 Ok(())
             }
             Err(error) => {
@@ -311,18 +311,18 @@ impl TransactionGossip {
 
     /// Adds a batch from a peer to the pool. If the batch was gossiped, its message is then queued
     /// for relaying, ignored or rejected.
-    fn process_batch(&self, peer_batch: PeerBatch) {
+    fn process_batch(&self, peer_batch: PeerTransactionBatch) {
         let outcome = self.add_batch_to_pool(&peer_batch.transactions);
 
-        match (outcome, peer_batch.token) {
+        match (outcome, peer_batch.gossip_token) {
             (PeerBatchOutcome::Added(hashes), Some(token)) => {
                 let candidate = BatchAwaitingRelay {
-                    token,
+                    gossip_token: token,
                     queued_at: Instant::now(),
                     new_hashes: hashes,
                 };
                 if let Err(error) = self.relay_queue.try_send(candidate) {
-                    self.network.ignore(error.into_inner().token);
+                    self.network.ignore(error.into_inner().gossip_token);
                 }
             }
             (PeerBatchOutcome::NothingNew, Some(token)) => self.network.ignore(token),
@@ -364,18 +364,18 @@ fn log_send_failure(result: Result<(), PublishError>) {
 }
 
 /// How far blocks had advanced through the pool, in order of arrival, at the last reminder.
-struct InclusionProgress {
+struct TxInclusionProgress {
     /// The value of [`TxPool::reached`] at that reminder. The pool numbers transactions as they
     /// arrive, and blocks have skipped the executable ones with lower numbers.
-    last_included_arrival: u64,
+    last_included_arrival_number: u64,
     /// When the pool was last searched for skipped transactions.
-    last_search_at: Instant,
+    last_skipped_tx_search_at: Instant,
 }
 
 impl TransactionTasks {
     /// Runs the tasks until every handle is dropped. `caught_up` must resolve when this node holds
     /// the newest blocks and is connected to a quorum.
-    pub async fn run(self, readmission: JournalReadmission, caught_up: impl Future<Output = ()>) {
+    pub async fn run(self, readmission: TxJournalReadmission, caught_up: impl Future<Output = ()>) {
         let handle = self.handle;
         let finish_readmission = async {
             caught_up.await;
@@ -402,16 +402,16 @@ impl TransactionTasks {
 /// for example. Deferred transactions stay in the journal, and are checked again once the node has
 /// caught up.
 #[derive(Debug, Default)]
-pub struct JournalReadmission {
+pub struct TxJournalReadmission {
     /// Transactions that are back in the pool, and have yet to be gossiped.
     readmitted: Vec<Tx>,
     /// Transactions that a newer head may allow.
-    deferred: Vec<Tx>,
+    awaiting_newer_head: Vec<Tx>,
     /// Number of transactions that no future block can include. Most are already in a block.
     refused_count: usize,
 }
 
-impl JournalReadmission {
+impl TxJournalReadmission {
     /// Adds to the pool the recovered transactions that the current head allows.
     pub fn begin(chain: &Chain, txpool: &TxPool, recovered: Recovered) -> Self {
         let Recovered {
@@ -440,7 +440,7 @@ impl JournalReadmission {
 
         let journaled_count = transactions.len();
         let mut readmission = Self {
-            deferred: transactions,
+            awaiting_newer_head: transactions,
             ..Self::default()
         };
         readmission.admit_deferred(chain, txpool);
@@ -448,7 +448,7 @@ impl JournalReadmission {
             tracing::info!(
                 found = journaled_count,
                 pooled = readmission.readmitted.len(),
-                later = readmission.deferred.len(),
+                later = readmission.awaiting_newer_head.len(),
                 refused = readmission.refused_count,
                 interrupted = interrupted.len(),
                 "readmitted transactions from the journal"
@@ -457,7 +457,7 @@ impl JournalReadmission {
 
         // Keep the transactions that the pool refused for now in the on-disk journal, so that they
         // survive another restart before they are retried.
-        txpool.set_waiting(readmission.deferred.clone());
+        txpool.set_waiting(readmission.awaiting_newer_head.clone());
         readmission
     }
 
@@ -468,11 +468,11 @@ impl JournalReadmission {
         };
         let params = chain.next_params();
 
-        for tx in std::mem::take(&mut self.deferred) {
+        for tx in std::mem::take(&mut self.awaiting_newer_head) {
             let account = sender_state(&params, &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), TxOrigin::Returned, account) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.readmitted.push(tx),
-                Err(error) if error.may_pass() => self.deferred.push(tx),
+                Err(error) if error.may_pass() => self.awaiting_newer_head.push(tx),
                 Err(error) => {
                     tracing::debug!(
                         hash = %tx.hash(),
@@ -494,11 +494,11 @@ impl JournalReadmission {
             }
 
             // Retry on a blocking thread, because reading accounts may wait for the disk.
-            if !self.deferred.is_empty() {
+            if !self.awaiting_newer_head.is_empty() {
                 let handle = handle.clone();
                 let retry = tokio::task::spawn_blocking(move || {
                     self.admit_deferred(&handle.chain, &handle.txpool);
-                    handle.txpool.set_waiting(self.deferred.clone());
+                    handle.txpool.set_waiting(self.awaiting_newer_head.clone());
                     self
                 });
                 match retry.await {
@@ -517,12 +517,12 @@ impl JournalReadmission {
                 }
             }
 
-            if self.deferred.is_empty() {
+            if self.awaiting_newer_head.is_empty() {
                 return;
             }
         }
 
-        for tx in &self.deferred {
+        for tx in &self.awaiting_newer_head {
             tracing::warn!(
                 hash = %tx.hash(), sender = %tx.sender(), nonce = tx.nonce(),
                 "dropping a journaled transaction: its account cannot pay for it, or the pool is full"
@@ -536,7 +536,10 @@ impl JournalReadmission {
 ///
 /// Batches that arrive while all threads are busy are passed to the next free thread together. So
 /// the higher the load, the fewer threads are woken per batch.
-async fn decode_peer_batches(handle: TransactionGossip, mut inbox: mpsc::Receiver<PeerBatch>) {
+async fn decode_peer_batches(
+    handle: TransactionGossip,
+    mut inbox: mpsc::Receiver<PeerTransactionBatch>,
+) {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let decoder_permits = Arc::new(Semaphore::new(cores));
     let mut received = Vec::new();
@@ -586,7 +589,7 @@ async fn relay_unincluded_batches(
         for candidate in candidates.drain(..) {
             let is_recent = candidate.queued_at.elapsed() <= MAX_RELAY_AGE;
             if is_recent && handle.is_any_in_pool(&candidate.new_hashes) {
-                handle.network.accept(candidate.token);
+                handle.network.accept(candidate.gossip_token);
             }
         }
     }
@@ -595,9 +598,9 @@ async fn relay_unincluded_batches(
 /// Gossips the transactions of this node's clients in batches, and periodically reminds the leaders
 /// of those that blocks have skipped.
 async fn gossip_and_remind(handle: TransactionGossip, mut outbox: mpsc::Receiver<Tx>) {
-    let mut progress = InclusionProgress {
-        last_included_arrival: 0,
-        last_search_at: Instant::now(),
+    let mut progress = TxInclusionProgress {
+        last_included_arrival_number: 0,
+        last_skipped_tx_search_at: Instant::now(),
     };
     let mut reminder_timer = tokio::time::interval(REMINDER_INTERVAL);
     reminder_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -650,22 +653,22 @@ fn batch_interval(count: usize, collection_time: Duration) -> Duration {
 
 /// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
 /// validator after it.
-fn remind_leaders(handle: &TransactionGossip, progress: &mut InclusionProgress) {
+fn remind_leaders(handle: &TransactionGossip, progress: &mut TxInclusionProgress) {
     // The pool numbers transactions in order of arrival, and `reached` is how far blocks have got
     // in that order. A transaction with a lower number that is still pending was skipped, perhaps
     // because the leader never received it.
     let reached_arrival = handle.txpool.reached();
-    let skipped_below = if reached_arrival > progress.last_included_arrival {
+    let skipped_below = if reached_arrival > progress.last_included_arrival_number {
         // Use the value from the previous call, not the current one. The leader receives recent
         // transactions in a different order, so it may well have one that it has not included yet.
-        std::mem::replace(&mut progress.last_included_arrival, reached_arrival)
-    } else if progress.last_search_at.elapsed() >= INCLUSION_TIMEOUT {
+        std::mem::replace(&mut progress.last_included_arrival_number, reached_arrival)
+    } else if progress.last_skipped_tx_search_at.elapsed() >= INCLUSION_TIMEOUT {
         // No block has included a transaction of this pool for too long, so treat all as skipped.
         u64::MAX
     } else {
         return;
     };
-    progress.last_search_at = Instant::now();
+    progress.last_skipped_tx_search_at = Instant::now();
 
     let skipped = handle
         .txpool
@@ -679,7 +682,7 @@ fn remind_leaders(handle: &TransactionGossip, progress: &mut InclusionProgress) 
     let head = handle.chain.head();
     let members = head.validators.members();
     let leader_index = head
-        .last_builder
+        .block_builder
         .and_then(|key| head.validators.position(&key))
         .unwrap_or(0);
     let next_leader_index = (leader_index + 1) % members.len();

@@ -244,7 +244,7 @@ impl ChainSpec {
             gas_limit: header.gas_limit,
             base_fee_floor: doc.axolotl().base_fee_floor,
             max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes).unwrap_or(usize::MAX),
-            max_log_bytes: doc.axolotl().max_log_bytes,
+            max_log_bytes: doc.axolotl().max_log_bytes_per_block,
             osaka_time,
             allows_unprotected: doc.axolotl().allows_unprotected_transactions,
             has_permissions: doc.axolotl().requires_account_roles,
@@ -287,7 +287,7 @@ impl ChainSpec {
         BlockLimits {
             gas_limit: self.gas_limit,
             max_block_bytes: self.max_block_bytes as u64,
-            max_log_bytes: self.max_log_bytes,
+            max_log_bytes_per_block: self.max_log_bytes,
         }
     }
 
@@ -350,7 +350,7 @@ impl Parameters {
                 faults.add(zero, FieldFault::NotZero);
             }
         }
-        let max_log_bytes = doc.axolotl().max_log_bytes;
+        let max_log_bytes = doc.axolotl().max_log_bytes_per_block;
         let config = root.get("config").unwrap_or(&Value::Null);
         let genesis_time = timestamp.unwrap_or_default();
         let (osaka_time, forks) = read_schedule(config, genesis_time, max_log_bytes.is_some());
@@ -361,7 +361,7 @@ impl Parameters {
             let limits = BlockLimits {
                 gas_limit,
                 max_block_bytes: doc.axolotl().max_block_bytes,
-                max_log_bytes,
+                max_log_bytes_per_block: max_log_bytes,
             };
             if let Err(mut unstorable) = limits.check() {
                 // Advise a limit that a round can also execute.

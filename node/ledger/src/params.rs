@@ -49,7 +49,8 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
             params.base_fee_floor,
             params.min_block_interval_ms,
             params.empty_block_interval_ms,
-            u64::from(params.requires_account_roles) | u64::from(params.short_signatures) << 1,
+            u64::from(params.requires_account_roles)
+                | u64::from(params.authority_signs_short_form) << 1,
         ]),
         U256::from_limbs([low, middle, high, multiple]),
         U256::from(params.block_reward.0),
@@ -83,7 +84,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
         requires_account_roles: switches & 1 != 0,
-        short_signatures: switches & 2 != 0,
+        authority_signs_short_form: switches & 2 != 0,
     }
 }
 
@@ -122,18 +123,25 @@ pub fn params_schedule(
     let next = match Height(word(HEIGHT_SLOT)?.saturating_to()) {
         Height(0) => None,
         height => Some(ScheduledParams {
-            height,
+            activation_height: height,
             params: read(NEXT_SLOT)?,
         }),
     };
     let in_force = read(IN_FORCE_SLOT)?;
-    Ok(ParamsSchedule { in_force, next })
+    Ok(ParamsSchedule {
+        in_force,
+        scheduled_params: next,
+    })
 }
 
 /// Returns the slots that hold a schedule, with their values.
 pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256, U256)> + use<> {
-    let next = schedule.next.map(|next| to_words(&next.params));
-    let height = U256::from(schedule.next.map_or(0, |next| next.height.0));
+    let next = schedule.scheduled_params.map(|next| to_words(&next.params));
+    let height = U256::from(
+        schedule
+            .scheduled_params
+            .map_or(0, |next| next.activation_height.0),
+    );
     let words = [to_words(&schedule.in_force), next.unwrap_or_default()];
     let words = words.into_iter().flatten().chain([height]);
     (IN_FORCE_SLOT..).map(U256::from).zip(words)

@@ -354,7 +354,7 @@ fn limits_that_permit_a_block_that_cannot_be_stored_are_refused() {
         };
         // The advice is a limit that a round can also execute.
         assert_eq!(unstorable.max_storable_gas_limit, Some(20_400_000));
-        assert_eq!(unstorable.largest_record.log_bytes, gas / 8);
+        assert_eq!(unstorable.max_stored_block_size.event_log_bytes, gas / 8);
     }
     let document = GenesisDocument::from_value(old(530_000_000)).unwrap();
     assert_eq!(

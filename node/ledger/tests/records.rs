@@ -99,7 +99,7 @@ fn a_record_that_means_nothing_here_is_refused() {
 /// A record by which epoch 5 of members 1, 2, 5 and 6 succeeds this chain's; with acknowledgements.
 fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
     let ballot = Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 1,
             id: StartId([1; 16]),
         },
@@ -114,7 +114,7 @@ fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
             ballot,
             seal_statements: Vec::new(),
             base_block_hash: Hash(chain.hash.0),
-            is_base_adopted: false,
+            finalizes_locked_base_block: false,
         })),
         ..record(chain)
     };
@@ -125,7 +125,7 @@ fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
         let key = axolotl_common::KeyPair::from_seed(&[*i; 32]);
         DraftAcknowledgement::new(name, ballot, &draft, &key)
     };
-    signed.acknowledgements = by.iter().map(acknowledge).collect();
+    signed.draft_acknowledgements = by.iter().map(acknowledge).collect();
     signed
 }
 
@@ -252,8 +252,8 @@ fn a_record_takes_no_room_from_transactions() {
     let plain = chain.build(&mut Queue::new(txs.clone()));
     let mut large = recovery(&chain, RecordKind::Forced, &[1, 2, 5]);
     // 100,000 bytes of acknowledgements: more than the block's limit.
-    let again = large.acknowledgements[0].clone();
-    large.acknowledgements.resize(800, again);
+    let again = large.draft_acknowledgements[0].clone();
+    large.draft_acknowledgements.resize(800, again);
     let chain = under(chain, large.clone());
     let built = chain.build(&mut Queue::new(txs));
     assert_eq!(built.block.transactions, plain.block.transactions);
@@ -263,7 +263,7 @@ fn a_record_takes_no_room_from_transactions() {
     chain.execute(built.block.clone()).unwrap();
 
     // But the record has a limit of its own.
-    large.acknowledgements = vec![large.acknowledgements[0].clone(); 10_000];
+    large.draft_acknowledgements = vec![large.draft_acknowledgements[0].clone(); 10_000];
     let requests = vec![encode_record(&large)];
     let mut header = built.block.header.clone();
     header.requests_hash = Some(axolotl_ledger::block::requests_hash(&requests));

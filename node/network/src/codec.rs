@@ -320,8 +320,12 @@ impl SyncResponse {
         Self { blocks }
     }
 
-    /// Returns the items, of which `most` were asked for.
-    pub(crate) fn into_items(self, most: usize) -> Result<Vec<Bytes>, WireError> {
+    /// Returns the items, of which `most` were asked for. The whole answer took `transferred_bytes`.
+    pub(crate) fn into_items(
+        self,
+        most: usize,
+        transferred_bytes: usize,
+    ) -> Result<Vec<Bytes>, WireError> {
         bounded("count of blocks", self.blocks.len(), most)?;
         Ok(self.blocks.into_iter().map(|wire| wire.block).collect())
     }

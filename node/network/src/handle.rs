@@ -579,11 +579,13 @@ impl Network {
         speed: MinSpeed,
     ) -> Result<Vec<Bytes>, RequestError> {
         let most = request.items() as usize;
-        let response = self.request_sync(peer, request, speed).await?;
-        response.into_items(most).map_err(|error| {
-            self.report(peer, Fault::Oversized);
-            RequestError::from(error)
-        })
+        let (response, transferred_bytes) = self.request_sync(peer, request, speed).await?;
+        response
+            .into_items(most, transferred_bytes)
+            .map_err(|error| {
+                self.report(peer, Fault::Oversized);
+                RequestError::from(error)
+            })
     }
 
     async fn request_sync(

@@ -109,7 +109,7 @@ impl Request {
         answer.push_json(&U64::from(found.complete_from_height.0))?;
         answer.push(b",\"transactions\":[")?;
         let mut is_first = true;
-        for (Height(height), index) in found.positions {
+        for (Height(height), index) in found.heights_and_indexes {
             rpc.call_deadline.check()?;
             let Some(tx) = mined_at(rpc, height, index)? else {
                 continue;

@@ -104,7 +104,7 @@ fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRe
             && node
                 .authority(ticket.appointment.as_deref())
                 .is_some_and(|key| key.verify(&ticket.sign_bytes(), &ticket.signature))
-            && ticket.node == node.status().public_key
+            && ticket.readable_node_key == node.status().public_key
     };
     let ticket = ticket.filter(is_valid).ok_or(ExportRefusal::NoTicket)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);

@@ -95,7 +95,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
 }
 
 async fn readiness(State(rpc): State<Arc<Rpc>>) -> Response {
-    besu_probe(!rpc.closing.is_cancelled() && rpc.context.node.status().ready)
+    besu_probe(!rpc.closing.is_cancelled() && rpc.context.node.status().is_ready_for_transactions)
 }
 
 /// Returns the server of the interface on `listener`, over TLS if there is a certificate. It runs until `shutdown`, then lets calls in progress end.

@@ -80,10 +80,10 @@ pub(super) fn minimal_status(status: &NodeSelfStatus) -> Value {
         "epoch": status.epoch,
         "syncing": status.syncing,
         "oldest_block": status.oldest_block,
-        "ready": status.ready,
+        "ready": status.is_ready_for_transactions,
     });
-    if !status.origin.is_zero() {
-        minimal["origin"] = json!(status.origin);
+    if !status.genesis_height.is_zero() {
+        minimal["origin"] = json!(status.genesis_height);
     }
     minimal
 }

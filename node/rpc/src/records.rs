@@ -5,7 +5,7 @@ use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::MAX_RECORD_BYTES,
     proposal::{appointment_approvers, approvers, describe},
-    registry_api::{PastEpochChange, RecordReview},
+    registry_api::{OfflineRecordReviewData, PastEpochChange},
 };
 use axolotl_ledger::ChainSpec;
 use serde::Serialize;
@@ -36,10 +36,10 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
             .successor(after)
             .map_err(RpcError::internal)?
     {
-        after = change.signed.record.number;
-        bytes += change.signed.size();
+        after = change.signed_record.record.number;
+        bytes += change.signed_record.size();
         page.push(Entry {
-            predecessor: page.is_empty().then(|| change.predecessor.clone()),
+            predecessor: page.is_empty().then(|| change.predecessor_record.clone()),
             change: past(rpc.chain().spec(), change),
         });
     }
@@ -48,9 +48,9 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
 
 fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     let EpochChange {
-        predecessor,
-        signed,
-        height,
+        predecessor_record: predecessor,
+        signed_record: signed,
+        last_height_before_epoch: height,
         timestamp,
     } = change;
     let (chain, offline, record) = (
@@ -58,7 +58,7 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
         spec.authorities.offline_keys.as_ref(),
         &signed.record,
     );
-    let old = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum);
+    let old = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum_rule);
     let mut approved_by = approvers(chain, offline, &old, &signed);
     if let Some(appointment) = &signed.appointment
         && approved_by.is_empty()
@@ -68,12 +68,12 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     }
     PastEpochChange {
         epoch: record.number,
-        height,
+        last_height_before_epoch: height,
         timestamp,
         record_hash: record.hash(chain),
         change_description: describe(&old, record),
         approved_by,
-        signed,
+        signed_record: signed,
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         .map_err(RpcError::internal)?;
     let predecessor = last.map_or_else(
         || spec.genesis.first_epoch_record(),
-        |last| last.signed.record,
+        |last| last.signed_record.record,
     );
     let (in_force, params) = (
         predecessor.hash(&spec.chain),
@@ -103,19 +103,19 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
             signed.record.predecessor_hash == in_force
                 && signed.record.hash(&spec.chain) == change.record_hash
         });
-        change.review = signed.map(|signed| {
-            Box::new(RecordReview {
+        change.offline_review_data = signed.map(|signed| {
+            Box::new(OfflineRecordReviewData {
                 chain_id: spec.chain.id.0,
                 genesis_hash: spec.chain.genesis_hash,
-                signed: SignedRecord::clone(signed),
-                predecessor: predecessor.clone(),
-                params,
+                signed_record: SignedRecord::clone(signed),
+                predecessor_record: predecessor.clone(),
+                params_before_record: params,
                 quorum_rule: head.validators.rule(),
                 timing: spec.genesis.axolotl().timing.clone(),
                 offline_keys: spec.authorities.offline_keys.clone(),
             })
         });
-        change.review.is_some()
+        change.offline_review_data.is_some()
     });
     rpc.json(&status)
 }

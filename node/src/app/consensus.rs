@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_common::{AuthorityMandate, KeyPair};
+use axolotl_common::{KeyPair, LastObeyedAuthority};
 use axolotl_engine::{
     engine::{Engine, EngineError, EngineParts, PeerStatusData, SharedPeerStatusData},
     sync::{
         self, BlockApplier, ChainDataSources, StateSyncTrust, StateSyncer, SyncHandle, SyncRole,
     },
-    transactions::{self, JournalReadmission, TransactionGossip},
+    transactions::{self, TransactionGossip, TxJournalReadmission},
 };
 use axolotl_network::{Network, NetworkConfig};
 use tokio::sync::watch;
@@ -91,15 +91,15 @@ impl Consensus {
             key,
             chain: chain.clone(),
             txpool: storage.txpool.clone(),
-            log: recovered.log,
+            consensus_log: recovered.log,
             network: network.clone(),
             incarnation: data.incarnation(),
             previous_run: recovered.previous,
             volume: data.volume_id(),
-            status_facts: book,
+            peer_status_data: book,
             data_dir: Arc::clone(data),
-            mandate: storage.authority.as_ref().map_or_else(
-                || watch::channel(AuthorityMandate::default()).1,
+            last_obeyed_authority: storage.authority.as_ref().map_or_else(
+                || watch::channel(LastObeyedAuthority::default()).1,
                 ObeyedAuthority::watch,
             ),
             metrics: meters.engine.clone(),
@@ -224,7 +224,7 @@ fn start_gossip(
     storage: &Storage,
     network: &Network,
     meters: &Meters,
-    readmission: JournalReadmission,
+    readmission: TxJournalReadmission,
     tasks: &mut Tasks,
 ) -> TransactionGossip {
     let (transactions, gossip) = transactions::new(

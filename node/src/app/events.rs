@@ -9,7 +9,7 @@ use axolotl_chain::{
     TrustedBlockDescendant,
 };
 use axolotl_common::{Hash, Height, recovery::SignedSealNote};
-use axolotl_consensus::{AmnesiaAnswer, SignedVote};
+use axolotl_consensus::{AmnesiaCheckAnswer, SignedVote};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
 use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
@@ -80,7 +80,7 @@ impl Dispatch {
                 let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status.seal_of_you.as_ref();
                 let seal = seal.and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
-                let testimony = AmnesiaAnswer {
+                let testimony = AmnesiaCheckAnswer {
                     from: peer,
                     highest_vote: vote,
                     head_height: status.height,

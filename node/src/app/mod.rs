@@ -89,8 +89,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         {
             Ok(Some(clearance)) => {
                 (
-                    logs.previous.frontier_proofs,
-                    logs.previous.is_held_as_old_copy,
+                    logs.previous.unverified_frontier_proofs,
+                    logs.previous.is_voting_forbidden_as_old_copy,
                 ) = (clearance.proofs, clearance.is_held);
             }
             stopped => {

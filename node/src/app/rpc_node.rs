@@ -44,7 +44,7 @@ impl NodeHandle for RpcNode {
         self.node
             .waiting()
             .into_iter()
-            .map(|change| change.signed)
+            .map(|change| change.signed_record)
             .collect()
     }
 

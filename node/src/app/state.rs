@@ -68,8 +68,8 @@ pub(super) async fn open_chain(
     let options = StorageOptions {
         min_blocks_for_state_sync: awaits_state_from(config, &spec, data),
         state_history,
-        address_index: Some(address_index),
-        segment_bytes: config.retention.segment_bytes(),
+        indexes_by_address: Some(address_index),
+        block_log_segment_bytes: config.retention.segment_bytes(),
         ..StorageOptions::for_memory_budget(config.memory_budget)
     };
     let opened = tokio::task::spawn_blocking(move || {

@@ -8,7 +8,7 @@ use axolotl_common::NodeId;
 
 use axolotl_engine::{
     engine::{PreviousRunState, repair_from_log},
-    transactions::JournalReadmission,
+    transactions::TxJournalReadmission,
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::{ConsensusLog, DataDir};
@@ -39,7 +39,7 @@ pub(super) struct Storage {
 pub(super) struct Recovered {
     pub(super) log: ConsensusLog,
     pub(super) previous: PreviousRunState,
-    pub(super) readmission: JournalReadmission,
+    pub(super) readmission: TxJournalReadmission,
 }
 
 impl Storage {
@@ -76,7 +76,7 @@ impl Storage {
             tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
         }
         let previous = PreviousRunState::read(data, &log, &chain)?;
-        if let Some(reason) = &previous.volume_unfitness {
+        if let Some(reason) = &previous.volume_unfit_reason {
             tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
         readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
@@ -126,7 +126,7 @@ async fn open_pool(
     config: &Config,
     data: &DataDir,
     chain: &Chain,
-) -> anyhow::Result<(TxPool, JournalReadmission)> {
+) -> anyhow::Result<(TxPool, TxJournalReadmission)> {
     let (max_count, growth_bytes) = match config.mempool_max_transactions {
         Some(count) => (count, 0),
         None => (
@@ -144,7 +144,7 @@ async fn open_pool(
     let opened = tokio::task::spawn_blocking(move || {
         let spec = Arc::clone(chain.spec());
         let (txpool, recovered) = TxPool::open(spec, limits, &path, JournalOptions::default());
-        let readmission = JournalReadmission::begin(&chain, &txpool, recovered);
+        let readmission = TxJournalReadmission::begin(&chain, &txpool, recovered);
         (txpool, readmission)
     });
     opened.await.context("the pool cannot be opened")

@@ -194,6 +194,28 @@ impl Planner {
         chunks
     }
 
+    /// Finds the slow sources among those of one round. Only a comparison can, because this node's
+    /// own line may be slow.
+    pub(super) fn compare_speeds(
+        &mut self,
+        chunks: &[Chunk],
+        timings: &[FetchTiming],
+        now: Instant,
+    ) {
+        let speeds = timings.iter().map(FetchTiming::bytes_per_second);
+        let best_speed = speeds.fold(0.0, f64::max);
+
+        for (chunk, timing) in chunks.iter().zip(timings) {
+            let name = chunk.source.to_string();
+            let is_outpaced = timing.bytes_per_second() * SLOW_FACTOR < best_speed;
+            if is_outpaced && timing.duration >= SLOW_CHUNK_TIME {
+                self.slow_until.insert(name, now + SLOW_SOURCE_TTL);
+            } else if !is_outpaced && timing.bytes > 0 && chunks.len() > 1 {
+                self.slow_until.remove(&name);
+            }
+        }
+    }
+
     /// Sizes the next chunks by one that has arrived.
     pub(super) fn arrived(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
         let size = |one: &UnverifiedBlock| {

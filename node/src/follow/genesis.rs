@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{EpochPrecheck, RawBlock, ServedBlock};
+use axolotl_chain::{EpochWalkDryRun, RawBlock, ServedBlock};
 use axolotl_common::Hash;
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
@@ -183,7 +183,7 @@ async fn summary(upstream: &Endpoint, min_speed: Option<MinSpeed>) -> Result<Gen
         ask(upstream, SyncRequest::Blocks(height, 1), min_speed).await?;
     let first = blocks.pop().filter(|block| block.proof.height() == height);
     let first = RawBlock::from(first.ok_or(Miss::Invalid)?);
-    EpochPrecheck::new(spec)
+    EpochWalkDryRun::new(spec)
         .follow(&first)
         .map_err(|_| Miss::Invalid)?;
     Ok(summary)

@@ -99,7 +99,7 @@ fn staleness(chain: &Chain, halt: Option<&ChainHalt>) -> Option<Duration> {
         .halt_threshold(idle_ms);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let age = now.saturating_sub(Duration::from_secs(head.header.timestamp));
-    let waited = halt.filter(|halt| halt.height == head.height());
+    let waited = halt.filter(|halt| halt.last_block_height == head.height());
     (age >= limit + CLOCK_TOLERANCE)
         .then_some(age)
         .or(waited.map(|halt| Duration::from_secs(halt.seconds_without_block)))

@@ -239,7 +239,8 @@ impl Watch<'_> {
         let announced = announced.filter(|_| trouble.is_none());
         let offer = UpstreamOffer {
             source: Arc::clone(&self.source) as _,
-            oldest_and_epoch: announced.map(|announced| (announced.oldest, announced.epoch)),
+            oldest_block_and_current_epoch: announced
+                .map(|announced| (announced.oldest, announced.epoch)),
         };
         self.node.sources.set_upstream(key, offer);
         match announced {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axolotl_chain::Head;
 use axolotl_common::{
-    Appointment, Authority, AuthorityMandate, ChainRef, GenesisAuthorities, PublicKey,
+    Appointment, Authority, ChainRef, GenesisAuthorities, LastObeyedAuthority, PublicKey,
     genesis::GenesisDocument,
     membership::follow_owners,
     registry_api::{
-        Directive, Problem, RegisterRequest, SignedDirective, SignedStopOrHoldOrder,
+        Directive, Problem, RegisterRequest, SignedDirective, SignedStopOrNoVoteOrder,
         hold_sign_bytes,
     },
 };
@@ -23,7 +23,7 @@ pub struct ObeyedAuthority {
     chain: ChainRef,
     authorities: GenesisAuthorities,
     /// Of the directives.
-    mandate: watch::Sender<AuthorityMandate>,
+    mandate: watch::Sender<LastObeyedAuthority>,
     /// Of the records: a node that missed the directives, or joined later, meets the authority there. The chain keeps it
     /// durably.
     heads: Option<watch::Receiver<Arc<Head>>>,
@@ -31,7 +31,7 @@ pub struct ObeyedAuthority {
 
 impl ObeyedAuthority {
     /// Returns the authority of a chain for a node that has accepted this mandate; `None` when the genesis names none.
-    pub fn of(genesis: &GenesisDocument, mandate: AuthorityMandate) -> Option<Self> {
+    pub fn of(genesis: &GenesisDocument, mandate: LastObeyedAuthority) -> Option<Self> {
         let authorities = genesis.axolotl().authorities();
         Self::new(genesis.chain(), authorities, mandate)
     }
@@ -40,7 +40,7 @@ impl ObeyedAuthority {
     pub fn new(
         chain: ChainRef,
         authorities: GenesisAuthorities,
-        mandate: AuthorityMandate,
+        mandate: LastObeyedAuthority,
     ) -> Option<Self> {
         authorities.first_authority_key?;
         Some(Self {
@@ -81,12 +81,12 @@ impl ObeyedAuthority {
     }
 
     /// Returns the mandate of the directives as it changes.
-    pub fn watch(&self) -> watch::Receiver<AuthorityMandate> {
+    pub fn watch(&self) -> watch::Receiver<LastObeyedAuthority> {
         self.mandate.subscribe()
     }
 
     /// Obeys no authority of a lower generation while this mandate holds. It must be durable before.
-    pub fn accept(&self, mandate: AuthorityMandate) {
+    pub fn accept(&self, mandate: LastObeyedAuthority) {
         self.mandate.send_replace(mandate);
     }
 
@@ -100,7 +100,7 @@ impl ObeyedAuthority {
     pub(super) fn mandated(
         &self,
         appointment: Option<&Appointment>,
-    ) -> Option<(Authority, AuthorityMandate)> {
+    ) -> Option<(Authority, LastObeyedAuthority)> {
         if appointment.is_some_and(Appointment::is_padded) {
             return None;
         }
@@ -109,12 +109,12 @@ impl ObeyedAuthority {
         let authority = self
             .authorities
             .appointed_authority(&self.chain, owners, appointment)?;
-        let permanent = AuthorityMandate {
+        let permanent = LastObeyedAuthority {
             authority_generation: authority.generation,
-            unanchored: None,
+            appointment_not_yet_on_chain: None,
         };
         let mandate = head.map_or(permanent, |head| {
-            AuthorityMandate::of(authority, &head.validators)
+            LastObeyedAuthority::of(authority, &head.validators)
         });
         (authority.generation >= self.generation()).then_some((authority, mandate))
     }
@@ -170,9 +170,9 @@ impl ObeyedAuthority {
         &self,
         caller: PublicKey,
         request: &RegisterRequest,
-        hold: &SignedStopOrHoldOrder,
+        hold: &SignedStopOrNoVoteOrder,
     ) -> bool {
-        let notice = hold_sign_bytes(self.chain.id.0, &caller, &request.process);
+        let notice = hold_sign_bytes(self.chain.id.0, &caller, &request.process_id);
         self.appointed(hold.appointment.as_deref())
             .is_some_and(|authority| authority.key.verify(&notice, &hold.signature))
     }
@@ -188,10 +188,15 @@ impl ObeyedAuthority {
             return false;
         };
         let problem: &Problem = problem;
-        let proof = problem.proof.as_deref();
+        let proof = problem.signed_stop_order.as_deref();
         let authority = self.appointed(proof.and_then(|proof| proof.appointment.as_deref()));
         authority.is_some_and(|authority| {
-            problem.refuses_process(&authority.key, self.chain.id.0, &caller, &request.process)
+            problem.refuses_process(
+                &authority.key,
+                self.chain.id.0,
+                &caller,
+                &request.process_id,
+            )
         })
     }
 }

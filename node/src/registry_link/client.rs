@@ -13,9 +13,9 @@ use axolotl_common::{
     genesis::{GenesisDocument, GenesisError},
     json,
     registry_api::{
-        ConsensusFailure, ControlAnswer, DiscoverResponse, FrontierRequest, FrontierResponse,
-        HealthResponse, Heartbeat, MAX_HISTORY_ANSWER_BYTES, MembershipResponse, Notice,
-        PlanResponse, Problem, RegisterRequest, RegisterResponse, control_path, problem,
+        AcceptedChangeResponse, ConsensusFailure, ControlAnswer, DiscoverResponse, FrontierRequest,
+        FrontierResponse, HealthResponse, Heartbeat, MAX_HISTORY_ANSWER_BYTES, MembershipResponse,
+        Notice, Problem, RegisterRequest, RegisterResponse, control_path, problem,
     },
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
@@ -95,7 +95,7 @@ impl CallError {
             Self::Refused(problem) => {
                 problem.status >= 500
                     || matches!(problem.status, 401 | 403 | 404 | 408 | 429)
-                    || problem.kind == problem::REPLAY
+                    || problem.type_uri == problem::REPLAY
             }
         }
     }
@@ -109,7 +109,7 @@ impl CallError {
     pub(super) fn cause(&self) -> String {
         match self {
             Self::Refused(problem) => {
-                format!("{} {} {}", problem.status, problem.kind, problem.code)
+                format!("{} {} {}", problem.status, problem.type_uri, problem.code)
             }
             other => other.to_string(),
         }
@@ -117,12 +117,12 @@ impl CallError {
 
     /// Returns whether another key has the requested label, and has not failed yet.
     pub fn label_taken(&self) -> bool {
-        matches!(self, Self::Refused(problem) if problem.kind == problem::LABEL_TAKEN)
+        matches!(self, Self::Refused(problem) if problem.type_uri == problem::LABEL_TAKEN)
     }
 
     /// Returns whether the registry does not know this node (any more): it must register.
     pub fn unknown_node(&self) -> bool {
-        matches!(self, Self::Refused(problem) if problem.kind == problem::UNKNOWN_NODE)
+        matches!(self, Self::Refused(problem) if problem.type_uri == problem::UNKNOWN_NODE)
     }
 }
 
@@ -370,7 +370,7 @@ impl RegistryClient {
         // Only a key that the registry does not know needs the token: the fault is reported only
         // then.
         if let (Err(CallError::Refused(problem)), Some(fault)) = (&mut answer, fault)
-            && problem.kind == problem::JOIN_TOKEN
+            && problem.type_uri == problem::JOIN_TOKEN
         {
             let file = self.0.join_token_file.as_deref().unwrap_or(Path::new(""));
             problem.detail = format!(
@@ -427,7 +427,7 @@ impl RegistryClient {
             Ok(value) => GenesisDocument::from_value(value)
                 .map(Some)
                 .map_err(|e: GenesisError| CallError::unreadable(&e)),
-            Err(CallError::Refused(p)) if p.kind == problem::FORMING => Ok(None),
+            Err(CallError::Refused(p)) if p.type_uri == problem::FORMING => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -461,7 +461,7 @@ impl RegistryClient {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn drain(&self, own: &NodeId) -> Result<PlanResponse, CallError> {
+    pub async fn drain(&self, own: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
         let path = format!("/nodes/{own}/drain");
         let mut call = Call::post(&path, &serde_json::json!({}))?;
         // An operator's command: after an unknown outcome, the operator decides.
@@ -507,13 +507,13 @@ async fn refused(response: Response) -> Result<Response, CallError> {
 
 fn blank_problem(status: StatusCode) -> Problem {
     Problem {
-        kind: "about:blank".to_owned(),
+        type_uri: "about:blank".to_owned(),
         title: status.canonical_reason().unwrap_or("Error").to_owned(),
         status: status.as_u16(),
         code: String::new(),
         data: None,
         detail: format!("status {status} without a problem document"),
-        proof: None,
+        signed_stop_order: None,
     }
 }
 

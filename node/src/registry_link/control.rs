@@ -11,7 +11,7 @@
 use std::{io, time::Duration};
 
 use axolotl_common::{
-    AuthorityMandate, PublicKey, json,
+    LastObeyedAuthority, PublicKey, json,
     recovery::MAX_COUNTER_STEP,
     registry_api::{MAX_OWNER_CHANGES_BYTES, MAX_PEERS_DIRECTIVE_BYTES, SignedDirective},
 };
@@ -90,7 +90,7 @@ pub struct LastDirective {
     /// Its number.
     pub number: u64,
     /// The authority that signed it: no lower generation is obeyed any more.
-    pub mandate: AuthorityMandate,
+    pub mandate: LastObeyedAuthority,
 }
 
 /// The node's data for checking a directive.
@@ -132,9 +132,9 @@ impl DirectiveContext {
     pub fn check_origin(
         &self,
         directive: &SignedDirective,
-    ) -> Result<AuthorityMandate, DirectiveFault> {
-        if directive.to != self.key {
-            return Err(DirectiveFault::Addressee(directive.to));
+    ) -> Result<LastObeyedAuthority, DirectiveFault> {
+        if directive.recipient_key != self.key {
+            return Err(DirectiveFault::Addressee(directive.recipient_key));
         }
         if self.authority.chain().id.0 != directive.chain_id {
             return Err(DirectiveFault::Chain(directive.chain_id));
@@ -321,9 +321,9 @@ mod tests {
         let authority = ObeyedAuthority::new(
             CHAIN,
             authorities,
-            AuthorityMandate {
+            LastObeyedAuthority {
                 authority_generation: generation,
-                unanchored: None,
+                appointment_not_yet_on_chain: None,
             },
         )
         .unwrap();
@@ -381,8 +381,8 @@ mod tests {
         let me = PublicKey([2; 32]);
         let appoint = |generation, holders: &[u8]| {
             let mut appointment = Appointment {
-                generation,
-                key: second.public(),
+                authority_generation: generation,
+                authority_key: second.public(),
                 approvals: Vec::new(),
             };
             let decision = appointment.decision();

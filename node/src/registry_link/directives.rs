@@ -107,7 +107,7 @@ impl Servant {
                 node_id: self.node.label(),
                 directive_number: number,
                 refusal: outcome.err().map(|why| why.notice()),
-                recovery,
+                recovery_answer: recovery,
             };
             if let Err(error) = self.client.answer(&answer).await {
                 tracing::debug!(%error, "a directive was not answered");
@@ -158,7 +158,10 @@ impl Servant {
                     tracing::debug!(%done, "a directive is carried out");
                 }
                 let outcome = answer.outcome.map(drop);
-                return (outcome.map_err(DirectiveRefusal::from), answer.recovery);
+                return (
+                    outcome.map_err(DirectiveRefusal::from),
+                    answer.recovery_answer,
+                );
             }
         }
         (Ok(()), None)
@@ -170,7 +173,7 @@ impl Servant {
     async fn successor(&self, epoch: Epoch) -> Option<SignedRecord> {
         let chain = self.node.chain.clone();
         match tokio::task::spawn_blocking(move || chain.epochs().successor(epoch)).await {
-            Ok(Ok(successor)) => successor.map(|change| change.signed),
+            Ok(Ok(successor)) => successor.map(|change| change.signed_record),
             Ok(Err(error)) => {
                 tracing::warn!(%epoch, %error, "the record that succeeded an epoch cannot be read");
                 None

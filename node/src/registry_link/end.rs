@@ -9,7 +9,7 @@ use super::CallError;
 pub fn is_final(error: &anyhow::Error) -> bool {
     let mut causes = error.chain();
     let refusal = causes.find_map(|cause| cause.downcast_ref::<CallError>());
-    matches!(refusal, Some(CallError::Refused(why)) if why.kind == problem::OTHER_PROCESS)
+    matches!(refusal, Some(CallError::Refused(why)) if why.type_uri == problem::OTHER_PROCESS)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
     registry_api::{
         FrontierRequest, FrontierResponse, HealthResponse, Heartbeat, RegisterRequest,
-        RegisterResponse, SignedStopOrHoldOrder,
+        RegisterResponse, SignedStopOrNoVoteOrder,
     },
 };
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
@@ -200,7 +200,7 @@ pub async fn register_until_alone(
     let mut clearance = Clearance::default();
 
     let clearance_of =
-        |proofs: FrontierProofs, certificate, hold: Option<Box<SignedStopOrHoldOrder>>| {
+        |proofs: FrontierProofs, certificate, hold: Option<Box<SignedStopOrNoVoteOrder>>| {
             let is_held = is_validator
                 && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold));
             Clearance {
@@ -218,11 +218,11 @@ pub async fn register_until_alone(
             Ok(response) => {
                 refusal = None;
                 clearance = clearance_of(
-                    response.proofs,
-                    response.certificate,
+                    response.frontier_proofs,
+                    response.highest_certificate,
                     response.order_not_to_vote,
                 );
-                if response.is_registry_reading_archive {
+                if response.is_registry_reading_backup {
                     limit = ARCHIVE_TIMEOUT;
                 }
             }
@@ -235,16 +235,16 @@ pub async fn register_until_alone(
 
                 let question = FrontierRequest {
                     epoch: request.epoch.unwrap_or_default(),
-                    process: Some(request.process),
+                    starting_process_id: Some(request.process_id),
                 };
                 let asking = client.frontier_after(&error, question);
                 if let Some(Some(frontier)) = shutdown.run_until_cancelled(asking).await {
                     clearance = clearance_of(
-                        frontier.proofs,
-                        frontier.certificate,
+                        frontier.frontier_proofs,
+                        frontier.highest_certificate,
                         frontier.order_not_to_vote,
                     );
-                    if frontier.is_registry_reading_archive {
+                    if frontier.is_registry_reading_backup {
                         limit = ARCHIVE_TIMEOUT;
                     }
                 }
@@ -428,7 +428,7 @@ where
     async fn ask_frontier(&mut self, error: &CallError, epoch: Epoch) {
         let question = FrontierRequest {
             epoch,
-            process: None,
+            starting_process_id: None,
         };
         if let Some(frontier) = self.client.frontier_after(error, question).await {
             self.tell(PresenceUpdate::Frontier(Box::new(frontier)));

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest, stored::StoredHistoryRequest};
-use axolotl_common::{Height, NodeId, ProcessId, registry_api::HistoryOffer};
+use axolotl_common::{Height, NodeId, ProcessId, registry_api::OldBlocksOffer};
 use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture, SourceWithBlocks};
 use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
@@ -12,14 +12,17 @@ use borsh::BorshDeserialize;
 use super::{CallError, RegistryClient};
 
 /// Returns the readers that a heartbeat's answer names, as sources.
-pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<SourceWithBlocks> {
-    let offer = |offer: HistoryOffer| {
+pub(super) fn offers(
+    client: &RegistryClient,
+    readers: Vec<OldBlocksOffer>,
+) -> Vec<SourceWithBlocks> {
+    let offer = |offer: OldBlocksOffer| {
         Some(SourceWithBlocks {
             held_blocks: offer.offered_blocks?,
             source: Arc::new(HistoryReaderLink {
                 client: client.clone(),
-                id: offer.reader_process,
-                node: offer.node,
+                id: offer.serving_process_id,
+                node: offer.data_source_node,
             }),
         })
     };

@@ -74,18 +74,18 @@ impl RegistryLink {
     ) -> RegisterRequest {
         RegisterRequest {
             node_id,
-            wants_first_seat: self.is_leader,
+            wants_first_genesis_seat: self.is_leader,
             role: self.role,
             volume_id: self.me.volume_id,
             incarnation: self.me.incarnation,
-            process: self.me.process,
+            process_id: self.me.process,
             genesis_hash: genesis.map(GenesisDocument::hash),
-            addresses: vec![self.me.address.clone()],
+            p2p_addresses: vec![self.me.address.clone()],
             http_url: self.me.http_url.clone(),
             rpc_url: self.me.rpc_url.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            software_version: env!("CARGO_PKG_VERSION").to_owned(),
             zone: self.zone.clone(),
-            versions: VERSIONS,
+            supported_versions: VERSIONS,
             epoch: None,
         }
     }

@@ -183,18 +183,18 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
     let params = node.chain.params().ok().filter(|params| *params != first);
     Heartbeat {
         params: params.map(Box::new),
-        proposal: node.proposal().map(Box::new),
+        pending_governance_proposal: node.proposal().map(Box::new),
         base_fee: head.header.base_fee_per_gas,
-        certificate: head.certificate.clone().map(Box::new),
+        head_certificate: head.certificate.clone().map(Box::new),
         head_timestamp: Some(head.header.timestamp),
-        damage: node.damage(),
+        block_damage: node.damage(),
         epoch_end_certificates: epoch_ends,
         recently_ended_halt: past_halt,
-        tls_expiry: expiry
+        tls_expires_unix_s: expiry
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
-        txpool_synced_epoch: Some(pool_epoch),
-        state: Some(StateHistoryReport {
-            oldest_readable_state: status.oldest_state,
+        txpools_copied_up_to_epoch: Some(pool_epoch),
+        state_history: Some(StateHistoryReport {
+            oldest_readable_state: status.oldest_state_height,
             initial_state_height: node.chain.first_state(),
         }),
         node_id: node.label(),
@@ -210,23 +210,25 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         leader: status.leader,
         tx_pool_size: pool.count,
         tx_pool_queued: pool.count - pool.executable,
-        data_lost: node.data.has_vanished(),
+        is_data_directory_lost: node.data.has_vanished(),
         is_archive_node: node.keeps_all_state
-            && status.origin.is_history_complete(status.oldest_state),
-        history,
+            && status
+                .genesis_height
+                .is_history_complete(status.oldest_state_height),
+        block_retention: history,
         peer_count: status.peer_count,
         reachable_peers: status.reachable_peers,
         syncing: is_behind(node, status.syncing, status.height),
-        catching_up: node.catching_up(),
+        catch_up_progress: node.catching_up(),
         resources: node.resources.read(),
         last_commit_age_ms: status.last_commit_age_ms,
-        commits: Some(node.commits.take_report(std::time::Instant::now())),
+        commit_stats: Some(node.commits.take_report(std::time::Instant::now())),
         voting: status.voting,
         unfit_reason: status.unfit_reason,
         sealed_epoch: status.sealed_epoch,
-        votes: status.votes,
-        proposal_faults: status.proposal_faults,
-        evidence,
+        received_votes: status.received_votes,
+        block_proposal_faults: status.block_proposal_faults,
+        equivocation_evidence: evidence,
     }
 }
 
@@ -262,12 +264,12 @@ impl Reported {
             unfit: status.unfit_reason.is_some(),
             is_damaged: status.damaged_blocks > 0,
             lacks_history: node.lacks_history(),
-            is_halted: status.halted.is_some(),
+            is_halted: status.chain_halt.is_some(),
             sealed: status.sealed_epoch,
             syncing: is_behind(node, status.syncing, status.height),
             reachable: status.reachable_peers,
             silent: status
-                .votes
+                .received_votes
                 .iter()
                 .filter(|report| report.is_silent(status.height))
                 .map(|report| report.validator)
@@ -332,20 +334,26 @@ async fn listen(
             PresenceUpdate::Registered(response) => {
                 node.trust.note_registry_epoch(response.epoch);
                 tracing::debug!(role = ?response.role, "registered");
-                node.engine
-                    .deliver_frontier_proofs(response.proofs.with_highest(response.certificate));
+                node.engine.deliver_frontier_proofs(
+                    response
+                        .frontier_proofs
+                        .with_highest(response.highest_certificate),
+                );
             }
             PresenceUpdate::NewerEpoch(epoch) => {
                 node.trust.note_registry_epoch(epoch);
                 tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
             PresenceUpdate::Answered(health) => {
-                node.engine
-                    .deliver_frontier_proofs(health.proofs.with_highest(health.certificate));
+                node.engine.deliver_frontier_proofs(
+                    health
+                        .frontier_proofs
+                        .with_highest(health.highest_certificate),
+                );
                 node.sources
-                    .set_stored_history(readers::offers(&client, health.history_offers));
-                peers.note_joining(&health.joining_nodes);
-                if !health.must_keep_holding_votes {
+                    .set_stored_history(readers::offers(&client, health.old_block_offers));
+                peers.note_joining(&health.state_sync_priority_nodes);
+                if !health.is_still_ordered_not_to_vote {
                     node.engine.release_hold();
                 }
                 if health.epochs_lacking_end_certificate != looked_up {
@@ -371,9 +379,12 @@ async fn listen(
                 }
             }
             PresenceUpdate::Frontier(frontier) => {
-                node.engine
-                    .deliver_frontier_proofs(frontier.proofs.with_highest(frontier.certificate));
-                if !frontier.must_keep_holding_votes {
+                node.engine.deliver_frontier_proofs(
+                    frontier
+                        .frontier_proofs
+                        .with_highest(frontier.highest_certificate),
+                );
+                if !frontier.is_still_ordered_not_to_vote {
                     node.engine.release_hold();
                 }
             }
@@ -447,15 +458,15 @@ async fn watch_blocks(
                 age.as_secs_f64()
             ),
             epoch: engine.epoch,
-            height: engine.height,
+            undecided_height: engine.height,
             round: engine.round,
             last_commit_age_ms: engine
                 .last_decided_at
                 .map_or(age, |at| at.elapsed())
                 .as_millis() as u64,
-            peers: node.network.connected(),
+            reachable_peers: node.network.connected(),
         };
-        tracing::warn!(height = %report.height, round = %report.round, reachable = report.peers.len(), "{}", report.reason);
+        tracing::warn!(height = %report.undecided_height, round = %report.round, reachable = report.reachable_peers.len(), "{}", report.reason);
         match client.report_failure(&report).await {
             Ok(answer) => tracing::info!("the registry: {answer}"),
             Err(error) => tracing::warn!(%error, "the failure could not be reported"),

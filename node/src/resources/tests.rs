@@ -18,6 +18,6 @@ fn this_process_uses_something() {
     assert!(found.memory_bytes > 100_000, "{found:?}");
     assert!(found.disk_free_bytes <= found.disk_total_bytes, "{found:?}");
     assert!(found.disk_total_bytes > 0, "{found:?}");
-    assert_eq!((found.finality, found.read_load), (None, None));
+    assert_eq!((found.finality_latency, found.read_load), (None, None));
     assert_eq!(meter.read(), Some(found), "the same for a while");
 }

@@ -39,10 +39,10 @@ fn add(store: &StateStore, entries: Range<u64>) {
         hash: Header::default().hash_slow(),
         header: Header::default(),
         log_position: 0,
-        sets: Default::default(),
-        begins: false,
-        due: None,
-        generation: 0,
+        validator_sets: Default::default(),
+        newest_epoch_starts_at_next_block: false,
+        record_due_in_next_block: None,
+        authority_generation: 0,
     };
     for first in entries.step_by(CHECKPOINT as usize) {
         let numbers = first..first + CHECKPOINT;

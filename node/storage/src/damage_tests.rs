@@ -83,7 +83,7 @@ fn fill(dir: &Path) -> u64 {
             epoch: Epoch(0),
             height: Height(height),
             round: Round(0),
-            block: Hash([height as u8; 32]),
+            block_hash: Hash([height as u8; 32]),
             signatures: Vec::new(),
         };
         let block = NewBlock {

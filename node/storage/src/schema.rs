@@ -100,13 +100,13 @@ pub struct Checkpoint {
     /// End of the block log when the checkpoint was taken.
     pub log_position: u64,
     /// Validators of the newest epochs; the last one governs the next block.
-    pub sets: ValidatorSets,
+    pub validator_sets: ValidatorSets,
     /// Whether the last one begins above this block.
-    pub begins: bool,
+    pub newest_epoch_starts_at_next_block: bool,
     /// The recovery or forced record that the next block must carry.
-    pub due: Option<SignedRecord>,
+    pub record_due_in_next_block: Option<SignedRecord>,
     /// Highest generation of the authorities that signed the records up to this block.
-    pub generation: u64,
+    pub authority_generation: u64,
 }
 
 #[derive(BorshSerialize, BorshDeserialize)]
@@ -116,10 +116,10 @@ struct Stored {
     hash: Hash,
     header: Vec<u8>,
     log_position: u64,
-    sets: ValidatorSets,
-    begins: bool,
-    due: Option<SignedRecord>,
-    generation: u64,
+    validator_sets: ValidatorSets,
+    newest_epoch_starts_at_next_block: bool,
+    record_due_in_next_block: Option<SignedRecord>,
+    authority_generation: u64,
 }
 
 /// Why bytes are not a checkpoint.
@@ -157,10 +157,10 @@ impl Checkpoint {
             hash: Hash(self.hash.0),
             header: alloy_rlp::encode(&self.header),
             log_position: self.log_position,
-            sets: self.sets.clone(),
-            begins: self.begins,
-            due: self.due.clone(),
-            generation: self.generation,
+            validator_sets: self.validator_sets.clone(),
+            newest_epoch_starts_at_next_block: self.newest_epoch_starts_at_next_block,
+            record_due_in_next_block: self.record_due_in_next_block.clone(),
+            authority_generation: self.authority_generation,
         };
         borsh::to_vec(&stored).expect("writing to a Vec does not fail")
     }
@@ -183,10 +183,10 @@ impl Checkpoint {
             hash: B256::from(stored.hash.0),
             header,
             log_position: stored.log_position,
-            sets: stored.sets,
-            begins: stored.begins,
-            due: stored.due,
-            generation: stored.generation,
+            validator_sets: stored.validator_sets,
+            newest_epoch_starts_at_next_block: stored.newest_epoch_starts_at_next_block,
+            record_due_in_next_block: stored.record_due_in_next_block,
+            authority_generation: stored.authority_generation,
         })
     }
 }

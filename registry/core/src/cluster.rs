@@ -51,15 +51,18 @@ impl Cluster {
         wall_ms: u64,
     ) -> Result<Self, GenesisError> {
         let managed_observers = stored
-            .managed
+            .managed_nodes
             .values()
-            .filter(|record| record.observer)
+            .filter(|record| record.is_observer)
             .count();
 
         // Each feature takes its part out of `stored`. The kernel comes last and consumes the rest.
         let mut cluster = Self {
             maintenance: Maintenance::restored(stored.zone_maintenance.take()),
-            upgrades: Upgrades::restored(stored.upgrade.take(), stored.seen_releases.take()),
+            upgrades: Upgrades::restored(
+                stored.upgrade.take(),
+                stored.configured_node_releases.take(),
+            ),
             scaling: Scaling::restored(
                 stored.requested_observers,
                 managed_observers,
@@ -68,11 +71,14 @@ impl Cluster {
             spares: Spares::default(),
             retention: Retention::restored(
                 take(&mut stored.removed_nodes_kept_data).into_values(),
-                rules.replaced_data_ttl,
+                rules.replaced_validator_data_ttl,
                 wall_ms,
             ),
-            history_floor: Floor::restored(stored.history_floor.take(), stored.nodes.values()),
-            restoration: Restoration::restored(take(&mut stored.accepted_loss)),
+            history_floor: Floor::restored(
+                stored.block_retention_floor.take(),
+                stored.nodes.values(),
+            ),
+            restoration: Restoration::restored(take(&mut stored.accepted_block_loss)),
             backups: Backups::restored(take(&mut stored.newest_backups)),
             archive_lag: ArchiveLag::default(),
             kernel: KernelState::restored(stored, rules, wall_ms)?,
@@ -86,15 +92,15 @@ impl Cluster {
     /// must be called after each change of a feature, or the kernel would act on stale requests.
     pub(crate) fn publish_feature_requests(&mut self) {
         self.kernel.feature_requests = FeaturePlannerRequests {
-            cordon: self.maintenance.cordon_request(),
+            zone_cordon: self.maintenance.cordon_request(),
             restarting_instance: self
                 .upgrades
                 .last()
                 .and_then(|upgrade| upgrade.turn.clone()),
-            restart_grace: self.upgrades.excused(),
+            restart_protected_until: self.upgrades.excused(),
             spares: self.spares.kept().to_vec(),
             stalled_spares: self.spares.stalled().cloned().collect(),
-            removed_with_data: self.retention.all().keys().cloned().collect(),
+            removed_instances_with_data: self.retention.all().keys().cloned().collect(),
         };
     }
 }

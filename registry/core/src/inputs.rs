@@ -57,7 +57,7 @@ use crate::{
     planning,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, EffectCollector, InputOutcome, Moment},
+        effect::{ClockReadings, Effect, EffectCollector, InputOutcome},
         plan::{Plan, PlanWaitReason},
         stored::{StoreContents, StoreWrite, StoredRegistryStart, StoredValidatorTarget},
     },
@@ -105,14 +105,14 @@ impl Core {
         mut stored: StoreContents,
         settings: CoreSettings,
         fresh: StartId,
-        at: Moment,
+        at: ClockReadings,
     ) -> Result<InputOutcome<Self>, GenesisError> {
         let start = stored.next_start(fresh, at.wall_ms);
         stored.registry_starts.insert(start.start(), start.clone());
         let mut effects = vec![Effect::Persist(StoreWrite::Start(start.clone()))];
 
         // Fill in what a new store lacks.
-        if stored.authority.is_none() {
+        if stored.authority_key.is_none() {
             let key = settings.authority.public();
             effects.push(Effect::Persist(StoreWrite::Authority(key)));
         }
@@ -141,7 +141,7 @@ impl Core {
             cluster,
             recovery,
             settings,
-            next_number: (start.counter << NUMBERS_PER_START_BITS) + 1,
+            next_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
             start,
             next_stream: 1,
             runtime_fault: None,
@@ -178,7 +178,7 @@ impl Core {
     }
 
     /// Announces what changed through the passing of time.
-    pub fn wake(&mut self, at: Moment) -> InputOutcome<()> {
+    pub fn wake(&mut self, at: ClockReadings) -> InputOutcome<()> {
         self.turn(at, |_, _| ())
     }
 
@@ -271,7 +271,7 @@ impl Core {
     /// numbers the events.
     fn turn<T>(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         handle: impl FnOnce(&mut Self, &mut EffectCollector) -> T,
     ) -> InputOutcome<T> {
         let mut out = EffectCollector::new(at, self.next_number);
@@ -316,13 +316,13 @@ impl Core {
     /// Returns the event that announces this start.
     fn start_event(&self) -> ClusterEvent {
         let state = &self.cluster.kernel;
-        let start = self.start.counter;
+        let start = self.start.start_number;
         let nodes = state.nodes.all().len();
 
         match (state.membership.chain(), state.membership.foreign_genesis()) {
             (Some(chain), _) => ClusterEvent::Started {
                 registry_start_counter: start,
-                chain_id: chain.document.chain().id,
+                chain_id: chain.genesis_document.chain().id,
                 registered_nodes: nodes,
             },
             (None, Some(genesis)) => ClusterEvent::StartedWithoutStore {
@@ -341,7 +341,7 @@ impl Core {
     fn may_act(&self, now: Now) -> bool {
         let state = &self.cluster.kernel;
         let is_fenced = fences::fence(state, &self.recovery, now).is_some();
-        !is_fenced && !state.provenance.is_unconfirmed()
+        !is_fenced && !state.store_provenance.is_unconfirmed()
     }
 
     fn current_plan(&mut self, now: Now) -> Plan {

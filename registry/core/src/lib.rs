@@ -3,7 +3,7 @@
 //! node replaces a failed validator, and how a lost quorum is recovered.
 //!
 //! This crate has no clock, no randomness and no I/O. Each input is a method of a handle that
-//! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the [`Moment`] and
+//! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the [`ClockReadings`] and
 //! random values as arguments, and returns an [`InputOutcome`]: effects, and an answer for the caller.
 //!
 //! ```text
@@ -107,7 +107,7 @@ pub use self::{
     types::{
         call::{CallError, VerifiedCaller},
         cluster_event,
-        effect::{Effect, InputOutcome, MetricEvent, Moment},
+        effect::{ClockReadings, Effect, InputOutcome, MetricEvent},
         instance, plan, reason,
         rules::ClusterRules,
         stored,

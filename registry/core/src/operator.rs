@@ -6,7 +6,7 @@
 use axolotl_common::{
     NodeId,
     genesis::DEV_CHAIN_ID,
-    registry_api::{CodedNotice, NodeState, Notice, PlanResponse, UpgradeRequest},
+    registry_api::{AcceptedChangeResponse, CodedNotice, NodeState, Notice, UpgradeRequest},
 };
 
 use crate::{
@@ -58,7 +58,7 @@ impl OperatorHandler<'_> {
     }
 
     /// Emits a decision as an event, wakes the reconciler, and returns the response to the call.
-    pub(crate) fn announce_decision(&mut self, decision: &ClusterEvent) -> PlanResponse {
+    pub(crate) fn announce_decision(&mut self, decision: &ClusterEvent) -> AcceptedChangeResponse {
         self.out.event(decision);
         self.out.push(Effect::Replan);
         self.build_response(decision)
@@ -66,7 +66,10 @@ impl OperatorHandler<'_> {
 
     /// Applies a decision about the maintenance of a zone. A decision without a reservation changes
     /// nothing, and is only reported to the caller.
-    pub(crate) fn apply_maintenance(&mut self, (event, reservation): Decided) -> PlanResponse {
+    pub(crate) fn apply_maintenance(
+        &mut self,
+        (event, reservation): Decided,
+    ) -> AcceptedChangeResponse {
         let decision = ClusterEvent::Maintenance(event);
         let Some(reservation) = reservation else {
             return self.build_response(&decision);
@@ -81,10 +84,10 @@ impl OperatorHandler<'_> {
     }
 
     /// Returns the response to a call: the decision, and the work in progress.
-    fn build_response(&mut self, decision: &ClusterEvent) -> PlanResponse {
+    fn build_response(&mut self, decision: &ClusterEvent) -> AcceptedChangeResponse {
         let plan = self.plan();
         let chain = self.cluster.kernel.membership.chain();
-        PlanResponse {
+        AcceptedChangeResponse {
             code: decision.code().to_owned(),
             data: decision.data(),
             message: decision.to_string(),
@@ -95,7 +98,7 @@ impl OperatorHandler<'_> {
     }
 
     /// Sets the desired number of validators.
-    pub(crate) fn scale(&mut self, target: usize) -> Result<PlanResponse, CallError> {
+    pub(crate) fn scale(&mut self, target: usize) -> Result<AcceptedChangeResponse, CallError> {
         let kernel = &mut self.cluster.kernel;
         let Some(chain) = kernel.membership.chain() else {
             return Err(CallRefusal::StillForming.into());
@@ -116,7 +119,7 @@ impl OperatorHandler<'_> {
         }
 
         let current_validators = chain.validators.len();
-        let delay_s = chain.document.axolotl().change_delay().as_secs();
+        let delay_s = chain.genesis_document.axolotl().change_delay().as_secs();
         let stored_target = StoredValidatorTarget {
             requested_validators: target,
             configured_validators_at_request: kernel.rules.default_target_validators,
@@ -152,7 +155,7 @@ impl OperatorHandler<'_> {
         &mut self,
         request: &UpgradeRequest,
         release: String,
-    ) -> Result<PlanResponse, CallError> {
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let event = self.upgrader().begin(request, release)?;
 
         // The registry's settings may name a release whose upgrade has not started yet. Mark that
@@ -165,13 +168,16 @@ impl OperatorHandler<'_> {
     pub(crate) fn change_upgrade(
         &mut self,
         change: UpgradeChange,
-    ) -> Result<PlanResponse, CallError> {
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let event = self.upgrader().change(change)?;
         Ok(self.announce_decision(&ClusterEvent::Upgrade(event)))
     }
 
     /// Sets the minimum number of observers.
-    pub(crate) fn scale_observers(&mut self, requested: usize) -> Result<PlanResponse, CallError> {
+    pub(crate) fn scale_observers(
+        &mut self,
+        requested: usize,
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let event = scaling::request_observers(self.cluster, requested, self.out)?;
         Ok(self.announce_decision(&ClusterEvent::Observers(event)))
     }
@@ -182,7 +188,7 @@ impl OperatorHandler<'_> {
         &mut self,
         label: &NodeId,
         how: DepartureKind,
-    ) -> Result<PlanResponse, CallError> {
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let now = self.out.input_time.now;
         let kernel = &self.cluster.kernel;
         let observed = snapshot::observe(kernel, now, None);
@@ -208,7 +214,7 @@ impl OperatorHandler<'_> {
 
         // The mark `Delete` is what keeps a deleted or barred node out. Replacing it with `Drain`
         // would admit the node again.
-        let is_deleted = node.record.leaving == Some(DepartureKind::Delete)
+        let is_deleted = node.record.requested_departure == Some(DepartureKind::Delete)
             && kernel.has_lost_admission(&node.record);
         let departure = if is_deleted || access::is_barred(kernel, &key) {
             DepartureKind::Delete
@@ -216,7 +222,7 @@ impl OperatorHandler<'_> {
             how
         };
         let record = NodeRecord {
-            leaving: Some(departure),
+            requested_departure: Some(departure),
             ..node.record.clone()
         };
         self.cluster.kernel.nodes.put(record, self.out);
@@ -257,7 +263,7 @@ impl OperatorHandler<'_> {
     }
 
     /// Has the reconciler start a node that was stopped or drained, or that is in its back-off.
-    pub(crate) fn start(&mut self, label: &NodeId) -> Result<PlanResponse, CallError> {
+    pub(crate) fn start(&mut self, label: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
         let node = label.clone();
         let now = self.out.input_time.now;
 
@@ -281,10 +287,10 @@ impl OperatorHandler<'_> {
         // Clear the mark of a drain or deletion, or the node would be stopped again.
         let kernel = &mut self.cluster.kernel;
         if let Some(registered) = kernel.nodes.all().get(label)
-            && registered.record.leaving.is_some()
+            && registered.record.requested_departure.is_some()
         {
             let record = NodeRecord {
-                leaving: None,
+                requested_departure: None,
                 ..registered.record.clone()
             };
             kernel.nodes.put(record, self.out);
@@ -302,7 +308,7 @@ impl OperatorHandler<'_> {
 
         // A registry with a restored or adopted store must be able to start the validators, because
         // its takeover needs their answers. So only a lapsed lease or a shutdown stops it.
-        let fence = if kernel.provenance.is_unconfirmed() {
+        let fence = if kernel.store_provenance.is_unconfirmed() {
             kernel.lease_fence(now)
         } else {
             fences::fence(kernel, self.recovery, now)
@@ -315,12 +321,15 @@ impl OperatorHandler<'_> {
 
     /// Checks a request to kill a node, and returns the instance for the shell to kill. The request
     /// serves to demonstrate healing, and is allowed on development chains only.
-    pub(crate) fn kill(&mut self, label: &NodeId) -> Result<(PlanResponse, Instance), CallError> {
+    pub(crate) fn kill(
+        &mut self,
+        label: &NodeId,
+    ) -> Result<(AcceptedChangeResponse, Instance), CallError> {
         let node = label.clone();
         let Some(chain) = self.cluster.kernel.membership.chain() else {
             return Err(CallRefusal::StillForming.into());
         };
-        let chain_id = chain.document.chain().id;
+        let chain_id = chain.genesis_document.chain().id;
         if chain_id.0 != DEV_CHAIN_ID {
             return Err(CallRefusal::RealChain { chain_id, node }.into());
         }
@@ -341,7 +350,7 @@ impl OperatorHandler<'_> {
         &mut self,
         label: &NodeId,
         approval: SeatApproval,
-    ) -> Result<PlanResponse, CallError> {
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let kernel = &self.cluster.kernel;
         let Some(node) = kernel.nodes.all().get(label) else {
             let node = label.clone();
@@ -351,7 +360,7 @@ impl OperatorHandler<'_> {
         let approves = approval == SeatApproval::Approved;
 
         // An approval overrides neither a proof of equivocation nor a bar in a final record.
-        if approves && kernel.conduct.equivocations().contains_key(key) {
+        if approves && kernel.validator_conduct.equivocations().contains_key(key) {
             let node = label.clone();
             return Err(CallRefusal::Equivocated { node }.into());
         }
@@ -365,7 +374,7 @@ impl OperatorHandler<'_> {
             return Err(CallRefusal::HasSeat { node }.into());
         }
 
-        let mut leaving = node.record.leaving;
+        let mut leaving = node.record.requested_departure;
         if approves {
             self.check_key_is_current(&node.record)?;
 
@@ -378,7 +387,7 @@ impl OperatorHandler<'_> {
 
         let record = NodeRecord {
             approval,
-            leaving,
+            requested_departure: leaving,
             ..node.record.clone()
         };
         self.cluster.kernel.nodes.put(record, self.out);
@@ -428,7 +437,8 @@ impl OperatorHandler<'_> {
 
         // Only a tombstone is left of a deleted node. But one that was also revoked is barred, and
         // must stay approvable, because an approval is how the operator lifts that bar.
-        let is_tombstone = node_state.is_none() && record.leaving == Some(DepartureKind::Delete);
+        let is_tombstone =
+            node_state.is_none() && record.requested_departure == Some(DepartureKind::Delete);
         if is_tombstone && record.approval != SeatApproval::Revoked {
             return Err(CallRefusal::NoSuchNode { node });
         }
@@ -437,7 +447,11 @@ impl OperatorHandler<'_> {
 
     /// Releases the retained data of a removed node, so that the reconciler erases it. With `force`
     /// this is done even if the data is still needed.
-    pub(crate) fn prune(&mut self, label: &NodeId, force: bool) -> Result<PlanResponse, CallError> {
+    pub(crate) fn prune(
+        &mut self,
+        label: &NodeId,
+        force: bool,
+    ) -> Result<AcceptedChangeResponse, CallError> {
         let released_data = expiry::release(self.cluster, label, force, self.out.input_time.now)?;
         self.cluster.retention.keep(released_data, self.out);
 

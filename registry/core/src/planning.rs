@@ -129,7 +129,7 @@ fn track_surplus(
 
     let surplus_since = cluster.kernel.fleet.surplus();
     for candidate in &mut observed.candidates {
-        candidate.surplus_since = surplus_since.get(&candidate.label).copied();
+        candidate.not_needed_since = surplus_since.get(&candidate.label).copied();
     }
 }
 

@@ -153,7 +153,7 @@ impl Container {
         Instance {
             node: self.node.clone(),
             spawn_attempt: self.generation,
-            info: RuntimeInfo::Docker {
+            runtime_info: RuntimeInfo::Docker {
                 container: self.name.clone(),
             },
             runtime_handle: self.id.clone(),
@@ -174,8 +174,8 @@ impl Container {
         };
         ListedInstance {
             instance: self.instance(),
-            origin: self.origin,
-            ended: (self.life != Life::Runs).then(|| seen.cloned().unwrap_or_else(unseen)),
+            created_by: self.origin,
+            exit: (self.life != Life::Runs).then(|| seen.cloned().unwrap_or_else(unseen)),
         }
     }
 }
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn an_end_that_nobody_saw_is_a_crash_whatever_its_code() {
         let ended = container("node1", Life::Ended, 1);
-        let found = ended.found(None).ended;
+        let found = ended.found(None).exit;
         let status = "Exited (0)".to_owned();
         assert_eq!(
             found,
@@ -276,11 +276,11 @@ mod tests {
             }))
         );
         assert_eq!(
-            ended.found(Some(&InstanceExit::Clean)).ended,
+            ended.found(Some(&InstanceExit::Clean)).exit,
             Some(InstanceExit::Clean)
         );
         let runs = container("node1", Life::Runs, 1);
-        assert_eq!(runs.found(Some(&InstanceExit::Clean)).ended, None);
+        assert_eq!(runs.found(Some(&InstanceExit::Clean)).exit, None);
     }
 
     #[test]

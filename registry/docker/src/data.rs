@@ -53,15 +53,15 @@ impl Inner {
             instance: Instance {
                 node,
                 spawn_attempt: 0,
-                info: RuntimeInfo::Docker {
+                runtime_info: RuntimeInfo::Docker {
                     container: String::new(),
                 },
                 runtime_handle: String::new(),
                 public_rpc_url: None,
                 machine: self.options.machine.clone(),
             },
-            origin: InstanceOrigin::Registry,
-            ended: Some(InstanceExit::Crash(CrashCause::Gone)),
+            created_by: InstanceOrigin::Registry,
+            exit: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
         Ok(found.collect())
     }

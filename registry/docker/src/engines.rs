@@ -103,11 +103,14 @@ impl DockerEngines {
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
         let attempt = || Attempt::Start(spec.node.clone());
         // Anywhere else the node would have neither its key nor its blocks.
-        let has_data = |engine: &&MachineEngine| match &spec.home_machine {
+        let has_data = |engine: &&MachineEngine| match &spec.machine_with_node_data {
             Some(home) => engine.machine.name == home.name,
             None => engine.has_seen(&spec.node),
         };
-        match (self.engines.iter().find(has_data), &spec.home_machine) {
+        match (
+            self.engines.iter().find(has_data),
+            &spec.machine_with_node_data,
+        ) {
             (Some(engine), _) if engine.answers() => return engine.start(spec).await,
             (Some(engine), _) => return Err(attempt().failed(away(&engine.machine))),
             (None, Some(home)) => return Err(attempt().failed(away(home))),
@@ -223,7 +226,7 @@ impl MachineEngine {
         let seen = self.seen.lock();
         seen.found
             .iter()
-            .filter(|found| found.ended.is_none())
+            .filter(|found| found.exit.is_none())
             .count()
     }
 
@@ -298,11 +301,11 @@ impl MachineEngine {
         if !self.seen.lock().unwanted.contains(token) {
             return;
         }
-        if found.ended.is_none() && self.runtime.inner.crash(token).await.is_err() {
+        if found.exit.is_none() && self.runtime.inner.crash(token).await.is_err() {
             return;
         }
         self.seen.lock().unwanted.remove(token);
-        found.ended = Some(InstanceExit::Clean);
+        found.exit = Some(InstanceExit::Clean);
     }
 
     /// Leaves a container alone whose engine does not answer.
@@ -327,7 +330,7 @@ impl Runtime for DockerEngines {
         RuntimeCapabilities {
             starts_nodes: true,
             // No compose file spans several machines.
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         }
     }
 

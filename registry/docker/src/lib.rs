@@ -316,7 +316,7 @@ impl Runtime for DockerRuntime {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: false,
+            creates_genesis_nodes: false,
         }
     }
 

@@ -201,13 +201,13 @@ impl Watcher {
                     instance: Instance {
                         node,
                         spawn_attempt: labels.generation(),
-                        info: RuntimeInfo::Docker { container: name },
+                        runtime_info: RuntimeInfo::Docker { container: name },
                         runtime_handle: id,
                         public_rpc_url: None,
                         machine: self.inner.options.machine.clone(),
                     },
-                    origin: labels.origin(),
-                    ended: None,
+                    created_by: labels.origin(),
+                    exit: None,
                 }))
             }
             Some(Seen::Signalled) => RuntimeChange::Signalled {

@@ -332,7 +332,7 @@ impl Inner {
         Ok(Instance {
             node: node.clone(),
             spawn_attempt: spec.spawn_attempt,
-            info: RuntimeInfo::Kubernetes {
+            runtime_info: RuntimeInfo::Kubernetes {
                 pod: name.to_owned(),
             },
             runtime_handle: format!("{name}/{uid}"),
@@ -464,7 +464,7 @@ impl Runtime for KubernetesRuntime {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         }
     }
 

@@ -260,7 +260,7 @@ pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
     Instance {
         node,
         spawn_attempt: generation(pod),
-        info: RuntimeInfo::Kubernetes {
+        runtime_info: RuntimeInfo::Kubernetes {
             pod: name.to_owned(),
         },
         runtime_handle: format!("{name}/{uid}"),
@@ -280,8 +280,8 @@ fn origin(store: Option<&str>, own: &str) -> InstanceOrigin {
 fn found(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
     ListedInstance {
         instance: instance(pod, node),
-        origin: origin(label(pod, STORE), store),
-        ended: process(pod).ended(),
+        created_by: origin(label(pod, STORE), store),
+        exit: process(pod).ended(),
     }
 }
 
@@ -320,14 +320,14 @@ pub(super) fn instances(
             instance: Instance {
                 node,
                 spawn_attempt: 0,
-                info: RuntimeInfo::Kubernetes { pod: String::new() },
+                runtime_info: RuntimeInfo::Kubernetes { pod: String::new() },
                 runtime_handle: String::new(),
                 public_rpc_url: None,
                 machine: None,
             },
             // The chart creates the claim of a restored validator before there is a store.
-            origin: origin(label(STORE).map(String::as_str).or(Some(store)), store),
-            ended: Some(InstanceExit::Crash(CrashCause::Gone)),
+            created_by: origin(label(STORE).map(String::as_str).or(Some(store)), store),
+            exit: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
     }
     all

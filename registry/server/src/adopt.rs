@@ -215,7 +215,7 @@ pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result
     let name = || aside.display().to_string();
     fs::create_dir_all(&aside).with_context(name)?;
     let key = data_dir.join("authority_key");
-    if stored.authority != Some(authority) && key.exists() {
+    if stored.authority_key != Some(authority) && key.exists() {
         fs::rename(key, aside.join("authority_key")).with_context(name)?;
     }
     fs::rename(directory, aside.join("store")).with_context(name)
@@ -286,11 +286,11 @@ fn adopt_by(
         .collect();
     store.write(&StoreWrite::Nodes(records))?;
     store.write(&StoreWrite::BallotState(RecoveryBallotState {
-        provenance: StoreProvenance::Adopted,
+        store_provenance: StoreProvenance::Adopted,
         ..RecoveryBallotState::default()
     }))?;
     let record = document.first_epoch_record();
-    let form = SignatureForm::short_if(document.axolotl().short_signatures);
+    let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
     let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
     let record = SignedRecord {
         appointment,
@@ -310,7 +310,7 @@ fn adopt_by(
     store.write(&StoreWrite::Genesis(Box::new(StoredGenesis {
         document: document.value().clone(),
         hash: (!document.has_alloc()).then(|| document.hash()),
-        record,
+        genesis_epoch_record: record,
     })))?;
     Ok(document)
 }
@@ -343,7 +343,7 @@ pub fn adopt_restart(
     check_restart(&chain, &authorities, &signed).with_context(name)?;
     let mut store = Store::open(&store::directory(data_dir))?;
     let number = signed.record.number;
-    if store.load()?.epoch.in_force >= number {
+    if store.load()?.epoch_state.in_force >= number {
         return Ok(());
     }
     for lost in &document.axolotl().validators {
@@ -372,7 +372,7 @@ pub fn adopt_restart(
 /// When the store cannot be written.
 pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
-    let known = store.load()?.epoch.in_force;
+    let known = store.load()?.epoch_state.in_force;
     for signed in records
         .into_iter()
         .filter(|signed| signed.record.number > known)
@@ -460,7 +460,7 @@ mod tests {
         let labels: Vec<String> = stored.nodes.keys().map(ToString::to_string).collect();
         assert_eq!(labels, ["node1", "node2", "node3", "node4"]);
         assert!(
-            stored.genesis.unwrap().record.verify(
+            stored.genesis.unwrap().genesis_epoch_record.verify(
                 &GenesisDocument::parse(&fs::read(path("genesis.json")).unwrap())
                     .unwrap()
                     .chain(),
@@ -528,7 +528,7 @@ mod tests {
         }
         let store = Store::open(&store::directory(&data)).unwrap();
         let stored = store.load().unwrap();
-        assert_eq!(stored.epoch.in_force, Epoch(4));
+        assert_eq!(stored.epoch_state.in_force, Epoch(4));
         assert_eq!(stored.epoch_records.len(), 2);
     }
 
@@ -542,7 +542,7 @@ mod tests {
         let old = ValidatorSet::new(
             &chain,
             &document.first_epoch_record(),
-            document.axolotl().quorum,
+            document.axolotl().quorum_rule,
         );
         let members = [5, 6].map(|number: u8| Member {
             node_id: NodeId::numbered(number.into()),
@@ -565,7 +565,7 @@ mod tests {
             .unwrap()
             .load()
             .unwrap();
-        assert_eq!(stored.epoch.in_force, record.number);
+        assert_eq!(stored.epoch_state.in_force, record.number);
         let labels: Vec<String> = stored.nodes.keys().map(ToString::to_string).collect();
         assert_eq!(labels, ["node5", "node6"]);
     }

@@ -82,14 +82,20 @@ impl App {
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
         // A replica that missed a rotation, and was given the new key, still has the appointment of the old one.
-        let stored = store.appointment()?.map_or(0, |stored| stored.generation);
-        let appointment = read_appointment(&appointment_path(&config.data_dir))?
-            .filter(|own| own.key == authority.public() || own.generation >= stored);
-        if let Some(appointment) = appointment.as_ref().filter(|a| a.key != authority.public()) {
+        let stored = store
+            .appointment()?
+            .map_or(0, |stored| stored.authority_generation);
+        let appointment = read_appointment(&appointment_path(&config.data_dir))?.filter(|own| {
+            own.authority_key == authority.public() || own.authority_generation >= stored
+        });
+        if let Some(appointment) = appointment
+            .as_ref()
+            .filter(|a| a.authority_key != authority.public())
+        {
             bail!(
                 "{}: it appoints {}, not the authority key of this registry; restore the file or the key",
                 appointment_path(&config.data_dir).display(),
-                appointment.key
+                appointment.authority_key
             );
         }
         // A single registry leaves its store alone, so that replacing the file replaces the appointment.

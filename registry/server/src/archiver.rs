@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::{registry_api::ArchiveProgress, text::printable};
+use axolotl_common::{registry_api::ArchiverReport, text::printable};
 use axolotl_registry::service::{Registry, ServiceError};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -72,7 +72,7 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
             backoff = FIRST_BACKOFF;
         }
         tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
-        let progress = ArchiveProgress {
+        let progress = ArchiverReport {
             failure: Some(cause),
             ..Default::default()
         };

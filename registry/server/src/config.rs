@@ -463,7 +463,7 @@ impl ServeArgs {
             genesis_nodes: self.genesis_nodes,
             timings: timings.divided_by(self.test_timer_divisor),
             // A registry that runs the nodes of the genesis itself waits for no others.
-            genesis_timeout: match self.runtime {
+            external_genesis_nodes_timeout: match self.runtime {
                 RuntimeKind::Docker => docker.genesis_timeout,
                 RuntimeKind::Process | RuntimeKind::Kubernetes | RuntimeKind::None => {
                     Duration::ZERO
@@ -480,13 +480,13 @@ impl ServeArgs {
             genesis_template_differences: None,
             exposes_plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
             approved_validator_keys: self.approved_keys.iter().copied().collect(),
-            replaced_data_ttl: self.keep_replaced,
+            replaced_validator_data_ttl: self.keep_replaced,
             backups: self
                 .archiver
                 .rules(self.backups.backup_max_age, self.test_timer_divisor),
             zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
-            node_disk_bytes: self.limits.node_disk,
+            max_data_bytes_per_node: self.limits.node_disk,
             nodes_share_disk: match self.runtime {
                 RuntimeKind::Process => true,
                 RuntimeKind::Docker => docker.engines.len() <= 1,

@@ -165,8 +165,8 @@ impl AlertBook {
     ) -> Vec<Alert> {
         for condition in conditions {
             // One that only fails a check is explained by others. It would also keep its own alert from firing later.
-            let is_quiet = condition.severity == Severity::Info
-                && condition.first_failing_check_level.is_some();
+            let is_quiet =
+                condition.severity == Severity::Info && condition.fails_status_check_from.is_some();
             let (delay, alert) = (
                 Duration::from_secs(condition.alert_delay_s),
                 Alert::from(condition),

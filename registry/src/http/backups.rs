@@ -9,9 +9,10 @@ use axolotl_common::{
     crypto::random_bytes,
     error_chain,
     registry_api::{
-        ArchiveProgress, ArchiveProgressResponse, BLOCKS_PATH, BackupFailure, BackupSource,
-        BackupSuccess, CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice,
-        Problem, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket,
+        ArchiverReport, ArchiverReportResponse, BLOCKS_PATH, BackupArchiveIdentity, BackupFailure,
+        BackupSource, BackupSuccess, CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownTimelineRequest,
+        Notice, Problem, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
+        SnapshotReadTicket,
     },
     tokens::ca_hash_in,
 };
@@ -413,9 +414,9 @@ async fn accepted(
 /// `GET /status` shows the lag, and warns once the backup has been behind or failing for 30 s.
 #[utoipa::path(
     post, path = "/backup/progress", operation_id = "backup_progress", tag = "operator", security(("admin" = [])),
-    request_body = ArchiveProgress,
+    request_body = ArchiverReport,
     responses(
-        (status = 200, body = ArchiveProgressResponse),
+        (status = 200, body = ArchiverReportResponse),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 422, body = Problem, description = "the body is invalid"),
     )
@@ -423,8 +424,8 @@ async fn accepted(
 pub(super) async fn progress(
     State(api): State<Api>,
     call: OperatorCall,
-) -> Result<Json<ArchiveProgressResponse>, ApiError> {
-    let report: ArchiveProgress = call.json()?;
+) -> Result<Json<ArchiverReportResponse>, ApiError> {
+    let report: ArchiverReport = call.json()?;
     let receipt = api.registry.archive_progressed(report).await?;
     // Unreadable settings change the revision too, and the backup that follows names the fault.
     let settings = Arc::clone(&api.backups).settings().await.ok();
@@ -432,7 +433,7 @@ pub(super) async fn progress(
     let json = serde_json::to_vec(&(api.backups.salt, receipt.registry_backup_revision, settings));
     let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
     let revision = Hash::sha256(&json);
-    Ok(Json(ArchiveProgressResponse {
+    Ok(Json(ArchiverReportResponse {
         registry_backup_revision: revision,
         ..receipt
     }))
@@ -444,14 +445,14 @@ pub(super) async fn progress(
 #[utoipa::path(
     get, path = "/backup/archives", operation_id = "backup_archives", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 200, body = Vec<KnownArchive>),
+        (status = 200, body = Vec<BackupArchiveIdentity>),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
     )
 )]
 pub(super) async fn archives(
     State(api): State<Api>,
     _call: OperatorCall,
-) -> Result<Json<Vec<KnownArchive>>, ApiError> {
+) -> Result<Json<Vec<BackupArchiveIdentity>>, ApiError> {
     Ok(Json(
         api.registry
             .with_core(|core, _| core.views().archives())
@@ -484,7 +485,7 @@ pub(super) async fn forget_archives(
 /// The archiver marks it, and the warning `old_copy` ends. Nothing is deleted.
 #[utoipa::path(
     post, path = "/backup/disown", operation_id = "disown_timeline", tag = "operator", security(("admin" = [])),
-    request_body = DisownRequest,
+    request_body = DisownTimelineRequest,
     responses(
         (status = 204, description = "the archiver will mark it"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
@@ -496,7 +497,7 @@ pub(super) async fn disown(
     State(api): State<Api>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
-    let request: DisownRequest = call.json()?;
+    let request: DisownTimelineRequest = call.json()?;
     api.registry
         .input(move |core, at| core.backups().disown(at, &request))
         .await?

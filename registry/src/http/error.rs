@@ -1,7 +1,7 @@
 //! Errors as problem documents.
 
 use axolotl_common::{
-    registry_api::{Notice, Problem, SignedStopOrHoldOrder, problem},
+    registry_api::{Notice, Problem, SignedStopOrNoVoteOrder, problem},
     signed_request::RequestSignatureError,
 };
 use axolotl_registry_core::{
@@ -244,7 +244,7 @@ pub struct ApiError {
     status: StatusCode,
     kind: &'static str,
     notice: Notice,
-    proof: Option<Box<SignedStopOrHoldOrder>>,
+    proof: Option<Box<SignedStopOrNoVoteOrder>>,
 }
 
 impl ApiError {
@@ -267,13 +267,13 @@ impl From<RequestFault> for ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let problem = Problem {
-            kind: self.kind.to_owned(),
+            type_uri: self.kind.to_owned(),
             title: self.status.canonical_reason().unwrap_or("Error").to_owned(),
             status: self.status.as_u16(),
             code: self.notice.code,
             data: self.notice.data,
             detail: self.notice.message,
-            proof: self.proof,
+            signed_stop_order: self.proof,
         };
         let mut response = (self.status, Json(problem)).into_response();
         let headers = response.headers_mut();

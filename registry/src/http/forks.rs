@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     ForkActivation, ForkChange,
-    registry_api::{PlanResponse, Problem},
+    registry_api::{AcceptedChangeResponse, Problem},
 };
 use axum::{Json, extract::State, http::StatusCode};
 
@@ -23,7 +23,7 @@ async fn change(api: Api, change: ForkChange) -> Accepted {
 #[utoipa::path(
     post, path = "/forks", tag = "operator", security(("admin" = [])), request_body = ForkActivation,
     responses(
-        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "a validator does not support the fork, it is already active, the height is too soon, or a validator set change is \
              in progress"),
@@ -38,7 +38,7 @@ pub(super) async fn activate(State(api): State<Api>, call: OperatorCall) -> Acce
 #[utoipa::path(
     delete, path = "/forks", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no activation is pending, or a validator set change is in progress"),
     )

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axolotl_common::{
     ProcessId,
     registry_api::{
-        HistoryLoss, HistoryOffer, HistoryOfferResponse, Notice, Problem, RelayedBlockRequest,
+        HistoryLoss, Notice, OldBlocksOffer, OldBlocksOfferResponse, Problem, RelayedBlockRequest,
     },
 };
 use axum::{
@@ -123,9 +123,9 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
 /// Called in a loop by `axolotl snapshot serve` and by the archiver. An offer lapses after 10 s.
 #[utoipa::path(
     post, path = "/history/offers", operation_id = "offer_history", tag = "operator", security(("admin" = [])),
-    request_body = HistoryOffer,
+    request_body = OldBlocksOffer,
     responses(
-        (status = 200, body = HistoryOfferResponse),
+        (status = 200, body = OldBlocksOfferResponse),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "the genesis is still forming"),
         (status = 422, body = Problem, description = "the body is invalid"),
@@ -134,10 +134,10 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
 pub(super) async fn offer(
     State(api): State<Api>,
     call: ReaderCall,
-) -> Result<Json<HistoryOfferResponse>, ApiError> {
-    let offer: HistoryOffer = call.json()?;
+) -> Result<Json<OldBlocksOfferResponse>, ApiError> {
+    let offer: OldBlocksOffer = call.json()?;
     let (reader, holds, is_managed) = (
-        offer.reader_process,
+        offer.serving_process_id,
         offer.offered_blocks.clone(),
         call.is_managed,
     );
@@ -149,7 +149,7 @@ pub(super) async fn offer(
     });
     let mut work = work.await??;
     if holds.is_some_and(|holds| !holds.intersection(&work.missing_blocks).is_empty()) {
-        work.request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
+        work.relayed_block_request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
     }
     Ok(Json(work))
 }
@@ -238,7 +238,9 @@ pub(super) async fn loss(
     State(api): State<Api>,
     call: OperatorCall,
 ) -> Result<Json<Notice>, ApiError> {
-    let HistoryLoss { blocks } = call.json()?;
+    let HistoryLoss {
+        lost_blocks: blocks,
+    } = call.json()?;
     let accepted = api
         .registry
         .call(move |core, at| core.history().accept_loss(at, &blocks));

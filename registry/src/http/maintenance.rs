@@ -1,6 +1,8 @@
 //! Calls of the operator about the maintenance of a zone.
 
-use axolotl_common::registry_api::{BeginMaintenance, EndMaintenance, PlanResponse, Problem};
+use axolotl_common::registry_api::{
+    AcceptedChangeResponse, BeginMaintenance, EndMaintenance, Problem,
+};
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Accepted, Api, call::OperatorCall};
@@ -13,7 +15,7 @@ use super::{Accepted, Api, call::OperatorCall};
     post, path = "/maintenance/begin", operation_id = "begin_maintenance", tag = "operator", security(("admin" = [])),
     request_body = BeginMaintenance,
     responses(
-        (status = 202, body = PlanResponse, description = "the zone is reserved, or in a dry run could be"),
+        (status = 202, body = AcceptedChangeResponse, description = "the zone is reserved, or in a dry run could be"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "the zone is unknown or still needed, or another one is reserved"),
         (status = 422, body = Problem, description = "the zone's name or the duration is invalid"),
@@ -36,7 +38,7 @@ pub(super) async fn begin(State(api): State<Api>, call: OperatorCall) -> Accepte
     post, path = "/maintenance/end", operation_id = "end_maintenance", tag = "operator", security(("admin" = [])),
     request_body = EndMaintenance,
     responses(
-        (status = 202, body = PlanResponse, description = "the zone is awaited, or was not reserved"),
+        (status = 202, body = AcceptedChangeResponse, description = "the zone is awaited, or was not reserved"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 422, body = Problem, description = "the zone's name is invalid"),
     )

@@ -49,7 +49,7 @@ pub use router::{document, operators_router, router};
 
 use std::{sync::Arc, time::Duration};
 
-use axolotl_common::registry_api::PlanResponse;
+use axolotl_common::registry_api::AcceptedChangeResponse;
 use axolotl_service::http_server::{
     ConnectionLimits, Connections, HttpServer, share_of_open_files,
 };
@@ -82,7 +82,7 @@ const MAX_CONNECTIONS: usize = 1_024;
 const MIN_CONNECTIONS: usize = 16;
 
 /// Answer to an operator whose request is accepted, and not completed yet.
-type Accepted = Result<(StatusCode, Json<PlanResponse>), ApiError>;
+type Accepted = Result<(StatusCode, Json<AcceptedChangeResponse>), ApiError>;
 
 /// Returns the server of the API. At most half the files that this process may open are connections, since
 /// store and logs need the others. A quarter of the connections is reserved for known keys; an address, which

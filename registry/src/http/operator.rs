@@ -3,8 +3,8 @@
 use axolotl_common::{
     NodeId,
     registry_api::{
-        Notice, PlanResponse, Problem, RecoverRequest, ScaleRequest, TokenIssued, TokenRequest,
-        TokensResponse,
+        AcceptedChangeResponse, Notice, Problem, RecoverRequest, ScaleRequest, TokenIssued,
+        TokenRequest, TokensResponse,
     },
     tokens::TokenId,
 };
@@ -39,7 +39,7 @@ use crate::store::StoreCopy;
 #[utoipa::path(
     post, path = "/scale", tag = "operator", security(("admin" = [])), request_body = ScaleRequest,
     responses(
-        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
+        (status = 202, body = AcceptedChangeResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "there is no chain yet"),
         (status = 422, body = Problem, description = "neither or both targets given, or out of range"),
@@ -98,7 +98,7 @@ async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: Departure
     post, path = "/nodes/{id}/drain", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
+        (status = 202, body = AcceptedChangeResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong, or another node signed"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "the remaining validators would not form a quorum; includes the counts"),
@@ -129,7 +129,7 @@ pub(super) async fn drain(
     delete, path = "/nodes/{id}", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
+        (status = 202, body = AcceptedChangeResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "the remaining validators would not form a quorum; includes the counts"),
@@ -148,7 +148,7 @@ pub(super) async fn delete(
     post, path = "/nodes/{id}/start", operation_id = "start_node", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "the node will be started"),
+        (status = 202, body = AcceptedChangeResponse, description = "the node will be started"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "the node is running, or this registry cannot start it"),
@@ -174,7 +174,7 @@ pub(super) async fn start(
     post, path = "/nodes/{id}/kill", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "the node is killed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the node is killed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "not a development chain, or this registry is not running the node"),
@@ -197,7 +197,7 @@ async fn decide(
     api: Api,
     id: Result<Path<NodeId>, PathRejection>,
     standing: SeatApproval,
-) -> Result<Json<PlanResponse>, ApiError> {
+) -> Result<Json<AcceptedChangeResponse>, ApiError> {
     let id = in_path(id)?;
     Ok(Json(
         api.registry
@@ -213,7 +213,7 @@ async fn decide(
     post, path = "/nodes/{id}/approve", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 200, body = PlanResponse, description = "the node is approved; the action taken"),
+        (status = 200, body = AcceptedChangeResponse, description = "the node is approved; the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
     )
@@ -222,7 +222,7 @@ pub(super) async fn approve(
     State(api): State<Api>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
-) -> Result<Json<PlanResponse>, ApiError> {
+) -> Result<Json<AcceptedChangeResponse>, ApiError> {
     decide(api, id, SeatApproval::Approved).await
 }
 
@@ -233,7 +233,7 @@ pub(super) async fn approve(
     post, path = "/nodes/{id}/revoke", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 200, body = PlanResponse, description = "the approval is revoked; the action taken"),
+        (status = 200, body = AcceptedChangeResponse, description = "the approval is revoked; the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "the node is a validator"),
@@ -243,7 +243,7 @@ pub(super) async fn revoke(
     State(api): State<Api>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
-) -> Result<Json<PlanResponse>, ApiError> {
+) -> Result<Json<AcceptedChangeResponse>, ApiError> {
     decide(api, id, SeatApproval::Revoked).await
 }
 
@@ -263,7 +263,7 @@ pub(super) struct PruneQuery {
     post, path = "/nodes/{id}/prune", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node"), PruneQuery),
     responses(
-        (status = 202, body = PlanResponse, description = "the data is deleted"),
+        (status = 202, body = AcceptedChangeResponse, description = "the data is deleted"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "no data is retained for this node"),
         (status = 409, body = Problem, description = "the data is still needed; includes the reason"),

@@ -1,7 +1,7 @@
 //! Calls about the owners of the seats.
 
 use axolotl_common::registry_api::{
-    EndorsementRequest, Notice, OwnerChange, PlanResponse, Problem,
+    AcceptedChangeResponse, EndorsementRequest, Notice, OwnerChange, Problem,
 };
 use axum::{Json, extract::State, http::StatusCode};
 
@@ -17,7 +17,7 @@ use super::{
 #[utoipa::path(
     post, path = "/owners", tag = "operator", security(("admin" = [])), request_body = OwnerChange,
     responses(
-        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "the change does not fit the owners, would halt the chain, or a recovery is in progress"),
         (status = 422, body = Problem, description = "invalid value, or a number of seats outside MIN_NODES to MAX_NODES"),

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     params::ParamsRequest,
-    registry_api::{PlanResponse, Problem},
+    registry_api::{AcceptedChangeResponse, Problem},
 };
 use axum::{Json, extract::State, http::StatusCode};
 
@@ -15,7 +15,7 @@ use super::{Accepted, Api, call::OperatorCall};
 #[utoipa::path(
     post, path = "/params", tag = "operator", security(("admin" = [])), request_body = ParamsRequest,
     responses(
-        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "the chain cannot take the values, a validator does not support parameter changes, the height is \
              too soon, or another change is in progress"),
@@ -34,7 +34,7 @@ pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Ac
 #[utoipa::path(
     delete, path = "/params", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no parameter change is pending, or a validator set change is in progress"),
     )

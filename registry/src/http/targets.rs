@@ -29,7 +29,7 @@ fn target(node: &NodeStatus) -> Option<ScrapeTarget> {
         return None;
     }
     // Prometheus sends the read token to each target.
-    if !node.approved {
+    if !node.is_approved_for_seat {
         return None;
     }
     let address = node.http_url.strip_prefix("http://")?;

@@ -1,6 +1,6 @@
 //! Calls of the operator about upgrades.
 
-use axolotl_common::registry_api::{PlanResponse, Problem, UpgradeRequest};
+use axolotl_common::registry_api::{AcceptedChangeResponse, Problem, UpgradeRequest};
 use axolotl_registry_core::features::upgrades::types::UpgradeChange;
 use axum::{Json, extract::State, http::StatusCode};
 
@@ -14,7 +14,7 @@ use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
 #[utoipa::path(
     post, path = "/upgrade", tag = "operator", security(("admin" = [])), request_body = UpgradeRequest,
     responses(
-        (status = 202, body = PlanResponse, description = "the action taken"),
+        (status = 202, body = AcceptedChangeResponse, description = "the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no node can be started with this release, the chain would halt, or another upgrade is in progress"),
     )
@@ -44,7 +44,7 @@ async fn change(api: Api, change: UpgradeChange) -> Accepted {
 #[utoipa::path(
     post, path = "/upgrade/pause", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the upgrade is paused"),
+        (status = 202, body = AcceptedChangeResponse, description = "the upgrade is paused"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no upgrade is in progress"),
     )
@@ -57,7 +57,7 @@ pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accept
 #[utoipa::path(
     post, path = "/upgrade/resume", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the upgrade is resumed"),
+        (status = 202, body = AcceptedChangeResponse, description = "the upgrade is resumed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no upgrade is paused"),
     )
@@ -70,7 +70,7 @@ pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accep
 #[utoipa::path(
     post, path = "/upgrade/abort", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the nodes are being rolled back"),
+        (status = 202, body = AcceptedChangeResponse, description = "the nodes are being rolled back"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "there is nothing to abort, or a node's data cannot be rolled back"),
     )

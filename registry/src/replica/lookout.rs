@@ -49,7 +49,7 @@ impl KnownNodes {
         let trusted = status
             .nodes
             .into_values()
-            .filter(|node| node.approved || node.role == Role::Validator);
+            .filter(|node| node.is_approved_for_seat || node.role == Role::Validator);
         let nodes = trusted.map(|node| KnownNode {
             label: node.id,
             peer_id: node.peer_id,
@@ -136,7 +136,9 @@ impl Lookout {
             {
                 due = Instant::now() + REFRESH_INTERVAL;
                 self.halt.send_modify(|halt| {
-                    halt.take_if(|halt| status.consensus_possible && status.height != halt.height);
+                    halt.take_if(|halt| {
+                        status.consensus_possible && status.height != halt.last_block_height
+                    });
                 });
                 let listed = KnownNodes::of(status);
                 if listed != known {
@@ -156,20 +158,21 @@ impl Lookout {
         let newest = answers
             .into_iter()
             .flatten()
-            .max_by_key(|status| (status.epoch, status.height, status.halted.is_some()));
+            .max_by_key(|status| (status.epoch, status.height, status.chain_halt.is_some()));
         let Some(witness) = newest else {
             return;
         };
-        self.halt.send_modify(|halt| match witness.halted.clone() {
-            Some(found) => {
-                *halt = Some(ChainHalt {
-                    advice: Some(Notice::from(&known.remedy(&witness, &self.own))),
-                    ..*found
-                });
-            }
-            // A node that has just restarted does not know yet.
-            None => drop(halt.take_if(|halt| witness.height > halt.height)),
-        });
+        self.halt
+            .send_modify(|halt| match witness.chain_halt.clone() {
+                Some(found) => {
+                    *halt = Some(ChainHalt {
+                        advice: Some(Notice::from(&known.remedy(&witness, &self.own))),
+                        ..*found
+                    });
+                }
+                // A node that has just restarted does not know yet.
+                None => drop(halt.take_if(|halt| witness.height > halt.last_block_height)),
+            });
     }
 
     async fn ask_node(&self, node: &KnownNode) -> Option<NodeSelfStatus> {

@@ -1,4 +1,4 @@
-//! A replica's [`StoreWitness`], in its data directory and so outside etcd and etcd's snapshots.
+//! A replica's [`StoreRollbackWitness`], in its data directory and so outside etcd and etcd's snapshots.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_registry_core::kernel::failover::{StorePosition, StoreRollback, StoreWitness};
+use axolotl_registry_core::kernel::failover::{StorePosition, StoreRollback, StoreRollbackWitness};
 use parking_lot::Mutex;
 
 use crate::{
@@ -53,7 +53,7 @@ pub struct WitnessFile(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     /// With the position that the file holds, once this process has written it.
-    witness: Mutex<(StoreWitness, Option<StorePosition>)>,
+    witness: Mutex<(StoreRollbackWitness, Option<StorePosition>)>,
     _lock: File,
 }
 
@@ -72,7 +72,9 @@ impl WitnessFile {
         })?;
         let witness = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| unreadable(error.into()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => StoreWitness::default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                StoreRollbackWitness::default()
+            }
             Err(error) => return Err(unreadable(error)),
         };
         Ok(Self(Arc::new(Inner {
@@ -97,7 +99,7 @@ impl WitnessFile {
     }
 
     /// Returns what the replica has seen.
-    pub fn get(&self) -> StoreWitness {
+    pub fn get(&self) -> StoreRollbackWitness {
         self.0.witness.lock().0
     }
 }

@@ -89,7 +89,7 @@ impl Runtime for FakeRuntime {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         }
     }
 
@@ -108,7 +108,7 @@ impl Runtime for FakeRuntime {
         let instance = Instance {
             node: spec.node.clone(),
             spawn_attempt: spec.spawn_attempt,
-            info: RuntimeInfo::Process {
+            runtime_info: RuntimeInfo::Process {
                 pid: inner.next_pid,
             },
             runtime_handle: inner.next_pid.to_string(),
@@ -138,8 +138,8 @@ impl Runtime for FakeRuntime {
         let inner = self.inner.lock();
         let found = |instance: &Instance, ended: Option<&InstanceExit>| ListedInstance {
             instance: instance.clone(),
-            origin: InstanceOrigin::Registry,
-            ended: ended.cloned(),
+            created_by: InstanceOrigin::Registry,
+            exit: ended.cloned(),
         };
         let running = inner.running.values().map(|instance| found(instance, None));
         let ended = inner

@@ -20,7 +20,7 @@ impl Runtime for NoRuntime {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: false,
-            makes_genesis_nodes: false,
+            creates_genesis_nodes: false,
         }
     }
 

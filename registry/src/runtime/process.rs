@@ -350,7 +350,7 @@ impl ProcessRuntime {
         Instance {
             node: marker.node.clone(),
             spawn_attempt: marker.generation,
-            info: RuntimeInfo::Process { pid },
+            runtime_info: RuntimeInfo::Process { pid },
             runtime_handle: token(pid, start_time),
             public_rpc_url: address.map(|address| format!("http://{address}")),
             machine: None,
@@ -454,20 +454,20 @@ impl ProcessRuntime {
             .values()
             .map(|watched| ListedInstance {
                 instance: watched.instance.clone(),
-                origin: InstanceOrigin::Registry,
-                ended: None,
+                created_by: InstanceOrigin::Registry,
+                exit: None,
             })
             .collect();
         all.sort_by_key(|found| std::cmp::Reverse(found.instance.spawn_attempt));
         for node in with_data {
             if !all.iter().any(|found| found.instance.node == node) {
                 all.push(ListedInstance {
-                    ended: Some(self.trace_of(&node)),
-                    origin: InstanceOrigin::Registry,
+                    exit: Some(self.trace_of(&node)),
+                    created_by: InstanceOrigin::Registry,
                     instance: Instance {
                         node,
                         spawn_attempt: 0,
-                        info: RuntimeInfo::Process { pid: 0 },
+                        runtime_info: RuntimeInfo::Process { pid: 0 },
                         runtime_handle: String::new(),
                         public_rpc_url: None,
                         machine: None,
@@ -531,7 +531,7 @@ impl ProcessRuntime {
 
     /// Kills a process; its watcher reports the end.
     fn crash(instance: &Instance) -> Result<(), RuntimeFault> {
-        let RuntimeInfo::Process { pid } = instance.info else {
+        let RuntimeInfo::Process { pid } = instance.runtime_info else {
             return Err(RuntimeFault::NoProcess);
         };
         if let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? {
@@ -541,7 +541,7 @@ impl ProcessRuntime {
     }
 
     async fn end(&self, instance: &Instance) -> Result<(), RuntimeFault> {
-        let RuntimeInfo::Process { pid } = instance.info else {
+        let RuntimeInfo::Process { pid } = instance.runtime_info else {
             return Err(RuntimeFault::NoProcess);
         };
         let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? else {
@@ -586,7 +586,7 @@ impl Runtime for ProcessRuntime {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         }
     }
 

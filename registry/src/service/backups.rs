@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Appointment, Hash, KeyPair, NodeId, Signature,
-    registry_api::{ArchiveProgress, ArchiveProgressResponse, SnapshotReadTicket},
+    registry_api::{ArchiverReport, ArchiverReportResponse, SnapshotReadTicket},
 };
 use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::CallRefusal};
 
@@ -53,8 +53,8 @@ impl Registry {
                 return Err(CallError::from(CallRefusal::NoSuchNode { node: label }).into());
             };
             let mut ticket = SnapshotReadTicket {
-                genesis_hash: chain.document.hash(),
-                node,
+                genesis_hash: chain.genesis_document.hash(),
+                readable_node_key: node,
                 issued_ms: owned.last_ticket_ms,
                 includes_old_blocks: blocks,
                 max_cpu_percent: cpu_percent,
@@ -79,8 +79,8 @@ impl Registry {
     /// `POST /backup/progress`. The revision in the receipt covers the store only.
     pub async fn archive_progressed(
         &self,
-        progress: ArchiveProgress,
-    ) -> Result<ArchiveProgressResponse, ServiceError> {
+        progress: ArchiverReport,
+    ) -> Result<ArchiverReportResponse, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = owned
                 .core

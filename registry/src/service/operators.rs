@@ -6,7 +6,8 @@ use axolotl_common::{
     NodeId,
     recovery::StartId,
     registry_api::{
-        MAX_TOKEN_LIFETIME_S, Notice, PlanResponse, RecoverRequest, TokenIssued, TokenRequest,
+        AcceptedChangeResponse, MAX_TOKEN_LIFETIME_S, Notice, RecoverRequest, TokenIssued,
+        TokenRequest,
     },
     tokens::TokenId,
 };
@@ -45,7 +46,10 @@ impl Registry {
     }
 
     /// `POST /nodes/{id}/kill`. Returns the decision, and the instance that the runtime is to kill.
-    pub async fn kill(&self, label: NodeId) -> Result<(PlanResponse, Instance), ServiceError> {
+    pub async fn kill(
+        &self,
+        label: NodeId,
+    ) -> Result<(AcceptedChangeResponse, Instance), ServiceError> {
         let killed = self
             .call(move |core, at| core.admin().kill(at, &label))
             .await?;
@@ -59,7 +63,7 @@ impl Registry {
         let valid_for_s = request.valid_for_s.min(MAX_TOKEN_LIFETIME_S);
         let token = ValidatorToken {
             id: id.clone(),
-            key: request.key,
+            bound_node_key: request.bound_node_key,
             expires_ms: wall_ms() + valid_for_s * 1_000,
             used_by: None,
         };

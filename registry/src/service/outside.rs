@@ -17,7 +17,7 @@ use axolotl_common::{
 };
 use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
-use axolotl_registry_core::{Core, Effect, MetricEvent, Moment, Now, stored::StoreWrite};
+use axolotl_registry_core::{ClockReadings, Core, Effect, MetricEvent, Now, stored::StoreWrite};
 use axolotl_service::rpc_access::TokenFile;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -101,8 +101,8 @@ impl Outside {
     }
 
     /// Returns both clocks now.
-    pub(super) fn at(&self) -> Moment {
-        Moment {
+    pub(super) fn at(&self) -> ClockReadings {
+        ClockReadings {
             now: self.started.elapsed(),
             wall_ms: wall_ms(),
         }

@@ -8,7 +8,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use axolotl_common::{
     ProcessId, PublicKey, Signature,
     registry_api::{
-        Notice, RegisterResponse, SignedDirective, SignedStopOrHoldOrder, hold_sign_bytes,
+        Notice, RegisterResponse, SignedDirective, SignedStopOrNoVoteOrder, hold_sign_bytes,
         refusal_sign_bytes,
     },
 };
@@ -72,7 +72,7 @@ impl Registry {
             return Ok(());
         };
         for directive in directives {
-            let (signable, to) = (directive.signable(), directive.to);
+            let (signable, to) = (directive.signable(), directive.recipient_key);
             directive.signature = loop {
                 // Asked again after each refusal, which a change of the form may end.
                 let form = self.run(move |owned, _| Ok(owned.core.signing().directive_form(&to)));
@@ -122,7 +122,7 @@ impl Registry {
     /// Adds the authority's signature to a hold, where the core could not sign it.
     pub(super) async fn sign_hold(
         &self,
-        hold: &mut SignedStopOrHoldOrder,
+        hold: &mut SignedStopOrNoVoteOrder,
         key: PublicKey,
         process: ProcessId,
     ) -> Result<(), ServiceError> {

@@ -59,19 +59,19 @@ fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
 fn request(i: u8) -> RegisterRequest {
     RegisterRequest {
         node_id: Some(NodeId::numbered(i.into())),
-        wants_first_seat: i == 1,
+        wants_first_genesis_seat: i == 1,
         role: Role::Validator,
         volume_id: VolumeId([i; 16]),
         incarnation: 1,
-        process: ProcessId([i; 16]),
+        process_id: ProcessId([i; 16]),
         genesis_hash: None,
         epoch: None,
-        addresses: vec![format!("/dns4/node{i}/tcp/50051")],
+        p2p_addresses: vec![format!("/dns4/node{i}/tcp/50051")],
         http_url: format!("http://node{i}:8080"),
         rpc_url: format!("http://node{i}:8545"),
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::default(),
     }
 }
 
@@ -150,7 +150,7 @@ async fn a_failure_at_every_write_leaves_one_genesis() {
             .map(|member| member.node_id.number())
             .collect();
         assert_eq!(numbers, [Some(1), Some(2), Some(3), Some(4)]);
-        assert_eq!(document.axolotl().quorum, QuorumRule::Byzantine);
+        assert_eq!(document.axolotl().quorum_rule, QuorumRule::Byzantine);
         if whole {
             completed = true;
             break;
@@ -267,7 +267,7 @@ async fn the_runtime_is_known_before_its_first_listing() {
     assert!(genesis.is_some());
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
     let lacks_runtime = async || {
-        let readiness = registry.status().await.unwrap().readiness;
+        let readiness = registry.status().await.unwrap().healing_readiness;
         readiness
             .refused_operations
             .values()
@@ -413,7 +413,7 @@ async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() 
 /// A runtime whose first nodes a compose file makes.
 const COMPOSE: RuntimeCapabilities = RuntimeCapabilities {
     starts_nodes: true,
-    makes_genesis_nodes: false,
+    creates_genesis_nodes: false,
 };
 
 /// A node as a compose file makes it; `ended` unless it runs.
@@ -422,15 +422,15 @@ fn given(i: u64, ended: Option<InstanceExit>) -> ListedInstance {
         instance: Instance {
             node: NodeId::numbered(i),
             spawn_attempt: 0,
-            info: RuntimeInfo::Docker {
+            runtime_info: RuntimeInfo::Docker {
                 container: format!("node{i}"),
             },
             runtime_handle: i.to_string(),
             public_rpc_url: None,
             machine: None,
         },
-        origin: InstanceOrigin::External,
-        ended,
+        created_by: InstanceOrigin::External,
+        exit: ended,
     }
 }
 
@@ -549,13 +549,13 @@ async fn what_a_newer_store_made_is_left_alone() {
         instance: Instance {
             node: NodeId::numbered(9),
             spawn_attempt: 1,
-            info: RuntimeInfo::Process { pid: 1 },
+            runtime_info: RuntimeInfo::Process { pid: 1 },
             runtime_handle: "1/1".to_owned(),
             public_rpc_url: None,
             machine: None,
         },
-        origin: InstanceOrigin::Registry,
-        ended: None,
+        created_by: InstanceOrigin::Registry,
+        exit: None,
     };
     for (given, doubles) in [(8, 0), (9, 1)] {
         let dir = tempfile::tempdir().unwrap();

@@ -130,7 +130,7 @@ impl Store {
             }
         }
         if has_chain {
-            ledger.provenance = StoreProvenance::Restored;
+            ledger.store_provenance = StoreProvenance::Restored;
             content.put_meta(LEDGER, &ledger);
         }
         content.put_meta("format", &FORMAT);

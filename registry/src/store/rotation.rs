@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     Appointment, Epoch, PublicKey, crypto::random_bytes, genesis::GenesisError, tokens::TokenId,
 };
-use axolotl_registry_core::{kernel::failover::StoreWitness, stored::StoreContents};
+use axolotl_registry_core::{kernel::failover::StoreRollbackWitness, stored::StoreContents};
 
 use super::{
     APPOINTMENT, LEASE, Store, StoreError,
@@ -77,7 +77,7 @@ pub fn rotate(
     store: &mut Store,
     new: &Appointment,
     installed: &Installed,
-    witness: &StoreWitness,
+    witness: &StoreRollbackWitness,
 ) -> Result<bool, RotationError> {
     let Some(mut batch) = prepare(store, new, installed)? else {
         return Ok(false);
@@ -105,9 +105,9 @@ fn prepare(
     let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
     let document = genesis.read()?;
     let authorities = document.axolotl().authorities();
-    let in_force = stored.epoch_records.get(&stored.epoch.in_force);
+    let in_force = stored.epoch_records.get(&stored.epoch_state.in_force);
     let owners = in_force
-        .unwrap_or(&genesis.record)
+        .unwrap_or(&genesis.genesis_epoch_record)
         .record
         .ownership
         .as_deref();
@@ -126,49 +126,58 @@ fn prepare(
         .values()
         .filter_map(|signed| signed.appointment.as_deref())
         .chain(shared.as_deref())
-        .chain(own.filter(|own| Some(own.key) == stored.authority))
+        .chain(own.filter(|own| Some(own.authority_key) == stored.authority_key))
         .collect();
-    let generation = known.iter().map(|old| old.generation).max().unwrap_or(0);
+    let generation = known
+        .iter()
+        .map(|old| old.authority_generation)
+        .max()
+        .unwrap_or(0);
     let mut used: BTreeSet<PublicKey> = store.get_meta(RETIRED)?.unwrap_or_default();
     used.extend(
         known
             .iter()
-            .map(|old| old.key)
+            .map(|old| old.authority_key)
             .chain(authorities.first_authority_key)
-            .chain(stored.authority),
+            .chain(stored.authority_key),
     );
     if let Some(key) = installed
         .key
-        .filter(|key| *key != new.key && !used.contains(key))
+        .filter(|key| *key != new.authority_key && !used.contains(key))
     {
         return Err(RotationError::ForeignKey(key));
     }
-    if stored.authority == Some(new.key) && new.generation == generation {
+    if stored.authority_key == Some(new.authority_key) && new.authority_generation == generation {
         return Ok(None);
     }
-    if new.generation <= generation {
+    if new.authority_generation <= generation {
         return Err(RotationError::NotNewer(generation));
     }
-    if used.contains(&new.key) {
-        return Err(RotationError::UsedKey(new.key));
+    if used.contains(&new.authority_key) {
+        return Err(RotationError::UsedKey(new.authority_key));
     }
     check_at_rest(&stored)?;
     Ok(Some(changes(&stored, new, &used)))
 }
 
 fn check_at_rest(stored: &StoreContents) -> Result<(), RotationError> {
-    if stored.ballot_state.intent.is_some() || stored.ballot_state.abandoned_seal_epoch.is_some() {
+    if stored.ballot_state.current_attempt.is_some()
+        || stored
+            .ballot_state
+            .seal_epoch_of_abandoned_attempt
+            .is_some()
+    {
         return Err(RotationError::Recovering);
     }
     stored
-        .epoch
+        .epoch_state
         .pending
         .map_or(Ok(()), |epoch| Err(RotationError::Pending(epoch)))
 }
 
 fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicKey>) -> Batch {
     let mut batch = Batch::default();
-    batch.put_meta("authority", &new.key);
+    batch.put_meta("authority", &new.authority_key);
     batch.put_meta(APPOINTMENT, new);
     batch.put_meta(RETIRED, retired);
     // The secret of an imported join token would outlive the key.

@@ -65,7 +65,7 @@ impl Head {
         StorePosition {
             etcd_cluster_id: cluster,
             created_ms: self.created_ms,
-            last_write,
+            last_write_revision: last_write,
             has_chain: self.has_chain,
         }
     }
@@ -154,7 +154,12 @@ impl SharedTables {
             *left = left.checked_sub(1).ok_or(StoreError::Deposed)?;
         }
         let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
-        self.position = writer.commit(&self.etcd, self.position.last_write, self.head, ops)?;
+        self.position = writer.commit(
+            &self.etcd,
+            self.position.last_write_revision,
+            self.head,
+            ops,
+        )?;
         Ok(())
     }
 
@@ -254,6 +259,6 @@ impl Backend for SharedTables {
 
     fn confirm_writer(&self) -> Result<(), StoreError> {
         let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
-        writer.confirm(&self.etcd, self.position.last_write)
+        writer.confirm(&self.etcd, self.position.last_write_revision)
     }
 }

@@ -86,7 +86,7 @@ fn starts_count_up_and_a_second_process_is_refused() {
         let mut store = Store::open(dir.path()).unwrap();
         let id = StartId([expected; 16]);
         let start = begin_start(&mut store, id, 5);
-        assert_eq!(start.counter, u64::from(expected));
+        assert_eq!(start.start_number, u64::from(expected));
         // The clock stands still, or was set back: the time of a start grows all the same.
         assert_eq!(start.at_ms, 4 + u64::from(expected));
         assert!(Store::open(dir.path()).is_err());
@@ -133,12 +133,12 @@ fn start(counter: u64, id: u8) -> RegistryStart {
 fn ledger(ballot: Ballot) -> RecoveryBallotState {
     RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot,
-        epoch: Epoch(0),
+        seal_through_epoch: Epoch(0),
         has_ordered_seal: false,
-        is_counting_unsealed: false,
-        trusts_survivors: false,
+        is_checking_for_unsealed_quorum: false,
+        assumes_honest_survivors: false,
         accepts_block_loss: false,
-        take_over: false,
+        is_takeover: false,
     })
 }
 
@@ -163,11 +163,11 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
     };
     let (old, new) = (
         Ballot {
-            start: start(1, 1),
+            registry_start: start(1, 1),
             attempt: 1,
         },
         Ballot {
-            start: start(1, 1),
+            registry_start: start(1, 1),
             attempt: 2,
         },
     );
@@ -186,14 +186,14 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
         "{refused:?}"
     );
     assert!(store.load().unwrap().epoch_records.is_empty());
-    assert!(store.load().unwrap().ballot_state.intent.is_some());
+    assert!(store.load().unwrap().ballot_state.current_attempt.is_some());
     store.write(&recovered(new)).unwrap();
     let stored = store.load().unwrap();
     assert_eq!(
-        stored.ballot_state.intent, None,
+        stored.ballot_state.current_attempt, None,
         "closed in the same transaction"
     );
-    assert_eq!(stored.epoch.pending, Some(Epoch(1)));
+    assert_eq!(stored.epoch_state.pending, Some(Epoch(1)));
     let again = store.write(&recovered(new));
     assert!(
         matches!(
@@ -214,11 +214,11 @@ fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
     // The foreign start has the counter of an own one.
     let added = [start(1, 2), start(2, 3)];
     let next = Ballot {
-        start: added[1],
+        registry_start: added[1],
         attempt: 1,
     };
     let starts = added.map(|start| StoredRegistryStart {
-        counter: start.start_number,
+        start_number: start.start_number,
         id: start.id,
         at_ms: 6,
     });
@@ -230,7 +230,7 @@ fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
     let memory = store.load().unwrap().recovery();
     assert_eq!(memory.registry_starts, [own, added[0], added[1]]);
     assert_eq!(memory.ballot_state.newest(), Some(next));
-    assert_eq!(begin_start(&mut store, StartId([4; 16]), 7).counter, 3);
+    assert_eq!(begin_start(&mut store, StartId([4; 16]), 7).start_number, 3);
 }
 
 #[test]

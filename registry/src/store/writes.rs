@@ -129,8 +129,8 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
             .and_then(|bytes| decode::<NodeRecord>("nodes", &bytes).ok());
         old.is_none_or(|old| {
             let measured = NodeRecord {
-                growth: new.growth,
-                full_copy_bytes: new.full_copy_bytes,
+                disk_growth: new.disk_growth,
+                full_history_data_bytes: new.full_history_data_bytes,
                 ..old
             };
             measured != *new

@@ -129,7 +129,7 @@ pub(crate) fn waiting() -> Vec<Notice> {
         PlanWaitReason::Recovery(RecoveryProgress {
             phase: axolotl_common::registry_api::RecoveryPhase::Probing,
             summary: (&RecoverySummary::QuorumMissing).into(),
-            locked_record_members: Vec::new(),
+            members_of_record_in_locked_block: Vec::new(),
         }),
         PlanWaitReason::FailedValidatorFirst {
             node: node(3),
@@ -388,7 +388,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Registered {
             node: node(5),
             incarnation: 1,
-            label_origin: LabelOrigin::Assigned { label: node(5) },
+            label_origin: NodeLabelAssignment::Assigned { label: node(5) },
         },
         ClusterEvent::GenesisFormed {
             chain_id,
@@ -403,20 +403,20 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Unreachable { node: node(3), why },
         ClusterEvent::NotVoting {
             node: node(3),
-            symptom: NodeSymptom {
-                code: SymptomCode::NotVoting,
-                text: "its votes have not reached node1, node2 for 9 s".to_owned(),
-                height: Height(90),
+            symptom: NodeVotingFault {
+                code: VotingFaultCode::NotVoting,
+                description: "its votes have not reached node1, node2 for 9 s".to_owned(),
+                last_vote_or_equivocation_height: Height(90),
                 last_vote_age_ms: 9_000,
                 reporters: vec![node(1), node(2)],
             },
         },
         ClusterEvent::Equivocated {
             node: node(3),
-            symptom: NodeSymptom {
-                code: SymptomCode::Equivocating,
-                text: "it signed two different prevotes at height 90, round 0".to_owned(),
-                height: Height(90),
+            symptom: NodeVotingFault {
+                code: VotingFaultCode::Equivocating,
+                description: "it signed two different prevotes at height 90, round 0".to_owned(),
+                last_vote_or_equivocation_height: Height(90),
                 last_vote_age_ms: 0,
                 reporters: vec![node(1)],
             },

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::{CheckLevel, Severity, StatusResponse};
+use axolotl_common::registry_api::{Severity, StatusCheckStrictness, StatusResponse};
 use axolotl_registry::{
     alerts::{
         book::AlertBook,
@@ -41,9 +41,9 @@ pub(super) fn reference() -> String {
         policy,
     } in all()
     {
-        let fails = match policy.lowest_failing_check_level {
-            Some(CheckLevel::Check) => "`--check`",
-            Some(CheckLevel::Strict) => "`--strict`",
+        let fails = match policy.fails_status_check_from {
+            Some(StatusCheckStrictness::Check) => "`--check`",
+            Some(StatusCheckStrictness::Strict) => "`--strict`",
             None => "",
         };
         let alert = policy
@@ -67,7 +67,7 @@ fn status_with(sample: &Notice) -> StatusResponse {
         "scale_threshold": 0, "quorum": 0, "epoch": 0, "height": 1, "registration": "token", "chain_id": 7, "warnings": [sample],
         "plan": [], "decisions": [], "nodes": {},
     })).unwrap();
-    status.conditions = Some(evaluate(&status));
+    status.health_conditions = Some(evaluate(&status));
     // As a command reads it.
     serde_json::from_value(json!(status)).unwrap()
 }
@@ -85,15 +85,15 @@ fn webhook_rules_and_check_agree_on_every_code() {
         let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.alert_delay_s);
         assert!(codes.insert(code.clone()), "{code} is declared twice");
         let status = status_with(&sample);
-        let [condition] = status.conditions.as_deref().unwrap() else {
-            panic!("{code}: {:?}", status.conditions)
+        let [condition] = status.health_conditions.as_deref().unwrap() else {
+            panic!("{code}: {:?}", status.health_conditions)
         };
         assert_eq!(
-            (&condition.notice(), condition.first_failing_check_level),
-            (&sample, policy.lowest_failing_check_level)
+            (&condition.notice(), condition.fails_status_check_from),
+            (&sample, policy.fails_status_check_from)
         );
         assert!(
-            policy.severity < Severity::Critical || condition.fails(CheckLevel::Check),
+            policy.severity < Severity::Critical || condition.fails(StatusCheckStrictness::Check),
             "{code}"
         );
 

@@ -15,7 +15,7 @@ use axolotl_common::{
     forks::ForkChangeFault,
     params::{ParamsChange, ParamsFault, ParamsWarning},
     recovery::{Ballot, RecoveryObstacle, RegistryStart, StartId},
-    registry_api::{NodeSymptom, Notice, RuntimeInfo, SymptomCode},
+    registry_api::{NodeVotingFault, Notice, RuntimeInfo, VotingFaultCode},
     tokens::TokenId,
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
@@ -35,12 +35,12 @@ use axolotl_registry_core::{
     types::{
         disks::DiskEvent,
         milestone::{
-            DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone, RecoveryQuorumCounts,
+            RecoveryBallotReason, RecoveryMilestone, RecoveryQuorumCounts, RecoveryRecordAckCounts,
         },
         node::DepartureKind,
         platform::Platform,
         policy::HealthConditionDeclaration,
-        refusal::{CallRefusal, LabelOrigin, RecoveryRefusal, RequestFieldFault},
+        refusal::{CallRefusal, NodeLabelAssignment, RecoveryRefusal, RequestFieldFault},
     },
 };
 use strum::VariantNames;
@@ -113,17 +113,20 @@ fn ballot() -> Ballot {
         start_number: 3,
         id,
     };
-    Ballot { start, attempt: 1 }
+    Ballot {
+        registry_start: start,
+        attempt: 1,
+    }
 }
 
-fn staging() -> DraftStagingProgress {
-    DraftStagingProgress {
+fn staging() -> RecoveryRecordAckCounts {
+    RecoveryRecordAckCounts {
         epoch: Epoch(2),
         new_validators: 4,
-        new_validators_staged: 1,
-        new_validators_needed: 3,
-        old_validators_staged: 1,
-        old_validators_needed: 2,
+        acks_from_new_validators: 1,
+        acks_needed_from_new_validators: 3,
+        acks_from_old_validators: 1,
+        acks_needed_from_old_validators: 2,
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn milestones() -> Vec<Notice> {
             old_validators: 4,
             old_quorum: 3,
             survivors: 2,
-            min_quorum_overlap: 1,
+            min_survivors_in_any_quorum: 1,
             tolerated_lying_survivors: 0,
             new_validators: 4,
             new_validators_ready: 4,

@@ -49,9 +49,9 @@ fn spec(number: u64, generation: u64) -> SpawnSpec {
         node_number: number,
         spawn_attempt: generation,
         is_first_genesis_validator: false,
-        observer: false,
+        is_observer: false,
         is_archive_node: false,
-        home_machine: None,
+        machine_with_node_data: None,
         zone_under_maintenance: None,
         preferred_zones: Vec::new(),
         program_path_or_image: None,
@@ -162,7 +162,7 @@ async fn a_volume_stays_with_a_process_that_may_run() {
     let found = bench.runtime.list().await.unwrap();
     assert_eq!(found[0].instance.runtime_handle, first.runtime_handle);
     assert_eq!(
-        found[0].ended,
+        found[0].exit,
         Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown))
     );
 }
@@ -281,21 +281,21 @@ async fn a_stale_node_gets_the_present_settings_when_it_is_killed_or_its_pod_del
 async fn the_lease_names_the_ballot_of_its_last_holder() {
     let bench = Bench::new().await;
     let ballot = |counter| Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: counter,
             id: StartId([7; 16]),
         },
         attempt: 1,
     };
     let (first, second) = (ballot(1), ballot(2));
-    let mut lease = bench.runtime.lease(first.start);
+    let mut lease = bench.runtime.lease(first.registry_start);
     // Another start may have acted before this renewal.
     let taken = lease.renew(0, Some(first)).await.unwrap();
     assert_eq!((taken.is_held, taken.ballot), (true, None));
     let renewed = lease.renew(0, Some(first)).await.unwrap();
     assert_eq!(renewed.ballot, Some(first));
     lease.release().await.unwrap();
-    let mut next = bench.runtime.lease(second.start);
+    let mut next = bench.runtime.lease(second.registry_start);
     let taken = next.renew(0, Some(second)).await.unwrap();
     assert_eq!((taken.is_held, taken.ballot), (true, Some(first)));
 }

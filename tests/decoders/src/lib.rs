@@ -22,7 +22,7 @@ use axolotl_common::{
     crypto::{domain, sign_bytes},
     genesis::{DEV_CHAIN_ID, GenesisDocument},
     json,
-    recovery::{Ballot, RegistryPromises, SignedSealNote},
+    recovery::{Ballot, PromisesToRegistry, SignedSealNote},
     registry_api as api,
     short_form::ShortSigningPayload,
     tokens::{Token, TokenPossessionProof},
@@ -547,7 +547,7 @@ pub const DECODERS: &[Decoder] = &[
             "common/src/mandate.rs",
         ],
         samples: samples::promises,
-        recode: borsh::<RegistryPromises>,
+        recode: borsh::<PromisesToRegistry>,
         is_canonical: true,
     },
     Decoder {

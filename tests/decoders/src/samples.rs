@@ -22,8 +22,8 @@ use axolotl_common::{
     owners::{Endorsement, FoundingOwner, Revocation, SeatEntitlement},
     params::{AccountAddress, ParamsChange, ParamsRequest, ParamsUpdate, Wei},
     recovery::{
-        Ballot, DraftAcknowledgement, EpochHandover, RegistryPromises, RegistryStart,
-        SealStatement, SignedSealStatement, StartId, StatedLock,
+        Ballot, DraftAcknowledgement, EpochHandover, PromisesToRegistry, RegistryStart,
+        SealStatement, SealStatementLock, SignedSealStatement, StartId,
     },
     registry_api::{
         ControlAnswer, Directive, EndorsementRequest, Notice, OwnerChange, PeerEntry,
@@ -98,7 +98,7 @@ fn chain() -> ChainRef {
 
 pub(crate) fn ballot() -> Ballot {
     Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 3,
             id: StartId([1; 16]),
         },
@@ -112,7 +112,7 @@ pub(crate) fn vote() -> SignedVote {
         height: Height(7),
         round: Round(2),
         kind: VoteKind::Precommit,
-        block: Some(BLOCK),
+        block_hash: Some(BLOCK),
         validator: key(1).public(),
     };
     let signature = key(1).sign(&vote.sign_bytes(&chain()));
@@ -124,7 +124,7 @@ fn polka() -> PolkaCertificate {
         epoch: Epoch(1),
         height: Height(7),
         round: Round(2),
-        block: BLOCK,
+        block_hash: BLOCK,
         signatures: vec![(key(1).public(), vote().signature); 3],
     }
 }
@@ -134,7 +134,7 @@ fn certificate() -> CommitCertificate {
         epoch: Epoch(1),
         height: Height(7),
         round: Round(2),
-        block: BLOCK,
+        block_hash: BLOCK,
         signatures: vec![(key(1).public(), vote().signature); 3],
     }
 }
@@ -145,13 +145,13 @@ fn statement() -> SignedSealStatement {
         volume: VolumeId([1; 16]),
         sealed_epoch: Epoch(1),
         ballot: ballot(),
-        head: Height(6),
+        head_height: Height(6),
         head_hash: BLOCK,
-        certificate: Some(certificate()),
-        governing_epoch: Epoch(1),
-        lock: Some(StatedLock {
+        head_certificate: Some(certificate()),
+        epoch_of_next_block: Epoch(1),
+        lock: Some(SealStatementLock {
             proof_of_lock: polka(),
-            carried_record_epoch: Some(Epoch(2)),
+            locked_block_record_epoch: Some(Epoch(2)),
         }),
         last_vote: Some(vote()),
         highest_peer_votes: vec![vote(); 2],
@@ -171,7 +171,7 @@ fn draft() -> EpochRecord {
             ballot: ballot(),
             seal_statements: vec![statement()],
             base_block_hash: BLOCK,
-            is_base_adopted: true,
+            finalizes_locked_base_block: true,
         })),
         ownership: None,
     }
@@ -180,7 +180,7 @@ fn draft() -> EpochRecord {
 pub(crate) fn record() -> SignedRecord {
     let hash = draft().hash(&chain());
     let mut signed = draft().sign(&chain(), &key(9));
-    signed.acknowledgements = vec![DraftAcknowledgement::new(
+    signed.draft_acknowledgements = vec![DraftAcknowledgement::new(
         &chain(),
         ballot(),
         &hash,
@@ -200,13 +200,13 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
         RecordKind::Fork(ForkChange::Activate(activation)),
         RecordKind::Fork(ForkChange::Cancel),
         RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
-            values: ParamsUpdate {
+            new_values: ParamsUpdate {
                 gas_limit: Some(30_000_000),
                 fee_recipient: Some(AccountAddress([7; 20])),
                 block_reward: Some(Wei(1)),
                 ..ParamsUpdate::default()
             },
-            height: Some(Height(100)),
+            activation_height: Some(Height(100)),
         }))),
         RecordKind::Params(ParamsChange::Withdraw),
     ];
@@ -233,9 +233,9 @@ fn owned_draft() -> EpochRecord {
         FoundingOwner::ownership(&[founder()], &record.members).expect("it lists the members");
     ownership.owners[0].node_revocations =
         vec![Revocation::new(&chain(), key(5).public(), &key(20))];
-    ownership.seats[1].tenure =
+    ownership.seats[1].entitlement =
         SeatEntitlement::Endorsed(Endorsement::new(&chain(), &member(2), &key(20)).signature);
-    ownership.seats[2].tenure = SeatEntitlement::Vacant;
+    ownership.seats[2].entitlement = SeatEntitlement::Vacant;
     record.ownership = Some(Box::new(ownership));
     record
 }
@@ -290,7 +290,7 @@ fn proposal() -> SignedProposal {
         epoch: Epoch(1),
         height: Height(7),
         round: Round(2),
-        block: BLOCK,
+        block_hash: BLOCK,
         valid_round: Some(Round(1)),
         proposer: key(1).public(),
     };
@@ -308,7 +308,7 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
         kind: RoundCertificateKind::Skip,
         signatures: vec![RoundSignature {
             kind: VoteKind::Prevote,
-            block: None,
+            block_hash: None,
             validator: key(1).public(),
             signature: vote().signature,
         }],
@@ -326,7 +326,7 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
     payloads
         .map(|payload| {
             Message {
-                copy_number: 5,
+                gossip_dedup_nonce: 5,
                 payload,
             }
             .encode()
@@ -341,7 +341,7 @@ pub(crate) fn peer_heartbeats() -> Vec<Vec<u8>> {
         validator: key(1).public(),
         sequence: 5,
         is_able_to_vote: true,
-        wants_frequent_blocks: false,
+        wants_fast_empty_blocks: false,
         validators_seen_exiting: vec![key(2).public(), key(3).public()],
     };
     let signature = vote().signature;
@@ -607,10 +607,10 @@ pub(crate) fn checkpoint() -> Vec<Vec<u8>> {
         hash: spec.genesis_hash_block(),
         header: spec.genesis_block.header.clone(),
         log_position: 77,
-        sets: BTreeMap::from([(set.epoch(), set)]),
-        begins: true,
-        due: Some(record()),
-        generation: 1,
+        validator_sets: BTreeMap::from([(set.epoch(), set)]),
+        newest_epoch_starts_at_next_block: true,
+        record_due_in_next_block: Some(record()),
+        authority_generation: 1,
     };
     vec![checkpoint.encode()]
 }
@@ -620,14 +620,14 @@ pub(crate) fn staged() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn promises() -> Vec<Vec<u8>> {
-    let lasting = borsh(&RegistryPromises {
+    let lasting = borsh(&PromisesToRegistry {
         provisional_appointment: None,
-        accepted_start: Some(ballot().start),
+        accepted_registry_start: Some(ballot().registry_start),
         promised_ballot: Some(ballot()),
         authority_generation: 1,
     });
     let appointment = (1_u64, key(1).public(), Epoch(2));
-    let tail = borsh(&(appointment, Some(ballot().start), 0_u64));
+    let tail = borsh(&(appointment, Some(ballot().registry_start), 0_u64));
     vec![[&lasting[..], &tail].concat(), lasting]
 }
 
@@ -657,11 +657,11 @@ pub(crate) fn control_answer() -> Vec<Vec<u8>> {
         node_id: NodeId::numbered(1),
         directive_number: 7,
         refusal: Some(refused),
-        recovery: Some(Box::new(RecoveryAnswer {
-            newest_registry_start: Some(ballot().start),
+        recovery_answer: Some(Box::new(RecoveryAnswer {
+            newest_registry_start: Some(ballot().registry_start),
             promised_ballot: Some(ballot()),
-            record: Some(Box::new(record())),
-            statement: Some(Box::new(statement())),
+            newer_epoch_record: Some(Box::new(record())),
+            seal_statement: Some(Box::new(statement())),
             ..RecoveryAnswer::default()
         })),
     })]
@@ -688,7 +688,7 @@ pub(crate) fn stored_genesis() -> Vec<Vec<u8>> {
     vec![text(&StoredGenesis {
         document: genesis(),
         hash: None,
-        record: record(),
+        genesis_epoch_record: record(),
     })]
 }
 
@@ -714,7 +714,7 @@ pub(crate) fn short_forms() -> Vec<Vec<u8>> {
     let short = |subject| {
         let form = ShortSigningPayload {
             subject,
-            message_number: 7,
+            epoch_or_directive_number: 7,
             full_payload_digest: Hash([3; 32]),
         };
         sign_bytes(domain::SHORT, &form)

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
-    registry_api::PlanResponse,
+    registry_api::AcceptedChangeResponse,
 };
 use axolotl_tests::{
     Cluster, Load, Options,
@@ -62,7 +62,7 @@ async fn a_running_chain_activates_a_fork() -> anyhow::Result<()> {
 
     let height = cluster.status().await?.height.0 + NOTICE;
     let wish = json!({ "fork": "osaka", "height": height });
-    let answer: PlanResponse = cluster.post("/forks", &wish).await?;
+    let answer: AcceptedChangeResponse = cluster.post("/forks", &wish).await?;
     ensure!(answer.code == "epoch_signed", "{answer:?}");
     wait_osaka(&mut cluster).await?;
     let node = cluster.voters().await?.remove(0);

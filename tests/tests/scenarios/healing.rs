@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{EventKind, PlanResponse, StatusResponse};
+use axolotl_common::registry_api::{AcceptedChangeResponse, EventKind, StatusResponse};
 use axolotl_tests::{
     Cluster, Dice, Load, Options, checks,
     cluster::START,
@@ -149,7 +149,8 @@ async fn a_stranger_votes_only_once_it_is_approved() -> anyhow::Result<()> {
     // The stranger is node5.
     for (gone, expected) in [("node2", "node6"), ("node3", "node5")] {
         if expected == "node5" {
-            let approved: PlanResponse = cluster.post("/nodes/node5/approve", &json!({})).await?;
+            let approved: AcceptedChangeResponse =
+                cluster.post("/nodes/node5/approve", &json!({})).await?;
             ensure!(approved.code == "approved", "{approved:?}");
         }
         cluster.refresh().await?;
@@ -233,7 +234,7 @@ async fn the_set_grows_and_shrinks_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 4).await?;
     for target in [5, 7, 4] {
-        let answer: PlanResponse = cluster
+        let answer: AcceptedChangeResponse = cluster
             .post("/scale", &json!({ "target_nodes": target }))
             .await?;
         println!("scale to {target}: {}", answer.message);
@@ -249,7 +250,10 @@ async fn the_set_grows_and_shrinks_under_load() -> anyhow::Result<()> {
     events::leaders_stay(&cluster.events().await?)?;
     for target in [0, 11] {
         let refused = cluster
-            .post::<PlanResponse>("/scale", &serde_json::json!({ "target_nodes": target }))
+            .post::<AcceptedChangeResponse>(
+                "/scale",
+                &serde_json::json!({ "target_nodes": target }),
+            )
             .await;
         let why = format!("{:#}", refused.err().context("it was taken")?);
         ensure!(
@@ -374,7 +378,7 @@ async fn random_faults_and_scaling_lose_no_transaction() -> anyhow::Result<()> {
             _ => {
                 let target = 4 + dice.below(3);
                 let wish = serde_json::json!({ "target_nodes": target });
-                let answer: PlanResponse = cluster.post("/scale", &wish).await?;
+                let answer: AcceptedChangeResponse = cluster.post("/scale", &wish).await?;
                 println!("{:.1?}: {}", begun.elapsed(), answer.message);
                 continue;
             }
@@ -385,7 +389,9 @@ async fn random_faults_and_scaling_lose_no_transaction() -> anyhow::Result<()> {
         traffic.follow(cluster.voters().await?);
     }
     let wish = serde_json::json!({ "target_nodes": 4 });
-    cluster.post::<PlanResponse>("/scale", &wish).await?;
+    cluster
+        .post::<AcceptedChangeResponse>("/scale", &wish)
+        .await?;
     membership::wait_at_rest(2 * AGAIN, async || cluster.get("/status").await).await?;
     let acknowledged = traffic.stop().await?;
     println!(
@@ -406,7 +412,7 @@ async fn a_validator_that_is_killed_on_request_comes_back() -> anyhow::Result<()
     let path = "/nodes/node3/kill";
     let (status, code) = cluster.refused(path, &json!({}), None).await?;
     ensure!((status, code.as_str()) == (401, "admin_token"), "{code}");
-    let answer: PlanResponse = cluster.post(path, &json!({})).await?;
+    let answer: AcceptedChangeResponse = cluster.post(path, &json!({})).await?;
     ensure!(answer.code == "kill_requested", "{answer:?}");
     let this = &cluster;
     wait::until("node3 to vote in its second start", AGAIN, async || {

@@ -358,7 +358,7 @@ impl Archive {
         };
         let holdings = HeldBlocks {
             oldest_block: contents.oldest_block(),
-            position: history.position(),
+            chain_end: history.position(),
         };
         let base = Base {
             id,
@@ -370,7 +370,7 @@ impl Archive {
             .fork()
             .as_ref()
             .map(|proof| ArchiveError::Forked(proof.height()));
-        if let Some(error) = known_fork.or_else(|| compare(self, &base.holdings.position).err()) {
+        if let Some(error) = known_fork.or_else(|| compare(self, &base.holdings.chain_end).err()) {
             let _ = self.store.delete(vec![name]);
             return Err(error);
         }
@@ -709,7 +709,7 @@ impl Archive {
                 read => return Ok(Some(read?.0)),
             }
         }
-        Ok(base.map(|base| base.holdings.position.clone()))
+        Ok(base.map(|base| base.holdings.chain_end.clone()))
     }
 }
 

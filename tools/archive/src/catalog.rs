@@ -44,7 +44,7 @@ impl From<Timeline> for TimelineId {
             .copied()
             .map_or(0, u64::from_be_bytes);
         Self {
-            epoch: timeline.epoch,
+            epoch: timeline.first_epoch,
             record,
         }
     }
@@ -227,7 +227,7 @@ impl Base {
 
     /// Returns the height of its state.
     pub fn height(&self) -> Height {
-        self.holdings.position.height
+        self.holdings.chain_end.height
     }
 
     /// Returns the heights of its blocks.
@@ -237,7 +237,7 @@ impl Base {
 
     /// Returns its timeline.
     pub fn timeline(&self) -> TimelineId {
-        self.holdings.position.timelines.current().into()
+        self.holdings.chain_end.timelines.current().into()
     }
 }
 
@@ -267,7 +267,7 @@ impl Route {
     pub fn hash(&self) -> Option<Hash> {
         match self.legs.last() {
             Some((segment, last)) => (segment.last == *last).then_some(segment.hash),
-            None => Some(self.base.holdings.position.hash),
+            None => Some(self.base.holdings.chain_end.hash),
         }
     }
 }
@@ -358,7 +358,7 @@ impl Catalog {
         };
 
         let mut own = BlockCopies::default();
-        own.add(PACKS, self.packed(&lowest.holdings.position.timelines));
+        own.add(PACKS, self.packed(&lowest.holdings.chain_end.timelines));
         for base in own_bases {
             own.add(&base.id, base.blocks());
         }
@@ -375,8 +375,9 @@ impl Catalog {
 
     /// Returns the bases that a chain went through, the lowest first.
     pub fn bases_of(&self, line: &TimelineAncestry) -> Vec<&Base> {
-        let is_on_line =
-            |base: &&Base| line.includes_state_of(&base.holdings.position.timelines, base.height());
+        let is_on_line = |base: &&Base| {
+            line.includes_state_of(&base.holdings.chain_end.timelines, base.height())
+        };
         let mut bases: Vec<&Base> = self.bases.iter().filter(is_on_line).collect();
         bases.sort_by_key(|base| (base.height(), base.taken));
         bases
@@ -446,7 +447,7 @@ impl Catalog {
     /// Returns the manifest of a base, with every block of its chain that is known to have been
     /// packed.
     pub fn manifest_for(&self, base: &Base) -> Manifest {
-        let line = &base.holdings.position.timelines;
+        let line = &base.holdings.chain_end.timelines;
         Manifest {
             base: base.clone(),
             packed: self.recorded(line).union(&self.packed(line)),

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use axolotl_chain::{ChainEndSummary, TimelineAncestry};
-use axolotl_common::{CommitCertificate, Epoch, Hash, Height, registry_api::ArchiveEnd};
+use axolotl_common::{CommitCertificate, Epoch, Hash, Height, registry_api::BackupArchiveEnd};
 
 use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
 
@@ -14,7 +14,7 @@ pub struct FrontierWatch {
     archive: Arc<Archive>,
     newest: Option<ChainEndSummary>,
     /// The last report, and the registry's epoch that it was made for.
-    report: Option<(Epoch, ArchiveEnd)>,
+    report: Option<(Epoch, BackupArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
     has_skipped: bool,
 }
@@ -85,24 +85,24 @@ impl FrontierWatch {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn look(&mut self, epoch: Epoch) -> Result<ArchiveEnd, ArchiveError> {
+    pub fn look(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
         let before = self.newest.clone();
         let found = self.find(epoch);
         // Otherwise the next look would skip what this one has found and not reported.
         let mut end = found.inspect_err(|_| self.newest = before)?;
         self.report = Some((epoch, end.clone()));
         if let Some(proof) = &*self.archive.fork() {
-            (end.diverges_at_height, end.certificate) =
+            (end.differs_from_nodes_at_height, end.certificate) =
                 (Some(proof.height()), proof.certificate().cloned());
         }
         Ok(end)
     }
 
-    fn find(&mut self, epoch: Epoch) -> Result<ArchiveEnd, ArchiveError> {
+    fn find(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
         let before = self.newest.as_ref().map(rank);
         if self.report.is_none() {
             for base in self.archive.bases(&mut Vec::new())?.live().bases {
-                self.note(&base.holdings.position);
+                self.note(&base.holdings.chain_end);
             }
         }
         let last = self.read_newest_segment()?;
@@ -116,10 +116,10 @@ impl FrontierWatch {
         let last = last.filter(|last| last.epoch == newest.epoch);
         let is_later = |at: Epoch| at > epoch;
         let exposing = match &self.report {
-            _ if last.is_some() && !is_later(newest.epoch) => ArchiveEnd {
+            _ if last.is_some() && !is_later(newest.epoch) => BackupArchiveEnd {
                 timeline: rank(newest).0.epoch,
                 certificate: last.clone(),
-                ..ArchiveEnd::default()
+                ..BackupArchiveEnd::default()
             },
             // The search lists the whole archive, and the end of an ended epoch does not change.
             Some((asked, end))
@@ -129,9 +129,9 @@ impl FrontierWatch {
             }
             _ => end_of_epoch(&self.archive, epoch)?,
         };
-        Ok(ArchiveEnd {
+        Ok(BackupArchiveEnd {
             frontier: Some(newest.frontier()),
-            validators: newest
+            frontier_validators: newest
                 .validators
                 .iter()
                 .map(|member| member.public_key)
@@ -178,13 +178,13 @@ impl FrontierWatch {
 
 /// Returns the certificate that best exposes an old copy of a chain in this epoch: the last that its validators signed, or else
 /// the first of their successors. Unless the chain is such a copy, the work does not grow with it.
-fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<ArchiveEnd, ArchiveError> {
+fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
     let bases = archive.bases(&mut Vec::new())?.live().bases;
     let bases = bases.iter().filter(|base| base.timeline().epoch <= epoch);
     let Some(base) = bases.max_by_key(|base| (base.timeline(), base.height())) else {
-        return Ok(ArchiveEnd::default());
+        return Ok(BackupArchiveEnd::default());
     };
-    let position = &base.holdings.position;
+    let position = &base.holdings.chain_end;
     let catalog = match position.epoch > epoch {
         true => archive.catalog(&mut Vec::new())?,
         false => archive.recent(&position.timelines)?,
@@ -217,10 +217,10 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<ArchiveEnd, ArchiveEr
         }
         place = segments.len() / 2;
     }
-    Ok(ArchiveEnd {
+    Ok(BackupArchiveEnd {
         timeline,
         certificate: own.or(later),
-        ..ArchiveEnd::default()
+        ..BackupArchiveEnd::default()
     })
 }
 

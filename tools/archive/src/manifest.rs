@@ -25,7 +25,7 @@ pub struct Manifest {
 impl Manifest {
     /// Returns the timelines of its chain.
     pub fn line(&self) -> &TimelineAncestry {
-        &self.base.holdings.position.timelines
+        &self.base.holdings.chain_end.timelines
     }
 
     pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {

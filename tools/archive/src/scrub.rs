@@ -347,7 +347,7 @@ impl Scrub<'_> {
                 .unwrap_or_default(),
             holdings: HeldBlocks {
                 oldest_block: contents.oldest_block(),
-                position: history.position(),
+                chain_end: history.position(),
             },
         })
     }

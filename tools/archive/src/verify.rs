@@ -120,7 +120,7 @@ pub(crate) fn verify_base(
     let (contents, history) = verify_history(spec, snapshot)
         .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
     let is_described = (history.position().hash, contents.oldest_block())
-        == (base.holdings.position.hash, base.holdings.oldest_block);
+        == (base.holdings.chain_end.hash, base.holdings.oldest_block);
     is_described.then_some(history).ok_or_else(|| swapped(base))
 }
 
@@ -135,7 +135,7 @@ fn verify_base_state(
     }
     let history =
         verify_state(spec, snapshot).map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-    let is_described = history.position().hash == base.holdings.position.hash;
+    let is_described = history.position().hash == base.holdings.chain_end.hash;
     is_described.then_some(history).ok_or_else(|| swapped(base))
 }
 

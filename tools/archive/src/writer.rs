@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_chain::{
-    ChainEndSummary, EpochFollowFault, HistoryVerifier, RawBlock, ServedBlock, TimelineAncestry,
+    ChainEndSummary, EpochTransitionFault, HistoryVerifier, RawBlock, ServedBlock, TimelineAncestry,
 };
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
@@ -21,7 +21,7 @@ pub enum WriteError {
     Archive(#[from] ArchiveError),
     /// The validators did not finalise it.
     #[error(transparent)]
-    Unproven(#[from] EpochFollowFault),
+    Unproven(#[from] EpochTransitionFault),
     /// The stream left out a block.
     #[error("it no longer has block {0}")]
     Gap(Height),

@@ -66,7 +66,7 @@ fn healthy_rpc_urls(status: &StatusResponse) -> anyhow::Result<Vec<String>> {
     let urls: Vec<String> = status
         .nodes
         .values()
-        .filter(|node| node.approved && node.state == NodeState::Healthy)
+        .filter(|node| node.is_approved_for_seat && node.state == NodeState::Healthy)
         .map(|node| url_of(node).to_owned())
         .collect();
     ensure!(

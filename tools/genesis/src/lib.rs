@@ -363,7 +363,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             "chain_id": spec.chain.id,
             "origin": spec.origin(),
             "gas_limit": spec.gas_limit,
-            "quorum_rule": axolotl.quorum,
+            "quorum_rule": axolotl.quorum_rule,
             "offline_keys": axolotl.offline_keys,
             "funded_accounts": funds.as_ref().map(|funds| funds.accounts),
             "funded_wei": funds.as_ref().map(|funds| funds.wei.to_string()),
@@ -506,10 +506,10 @@ fn check(
                     record.total(),
                     record.block_bytes,
                     record.epoch_record_bytes,
-                    record.proof_bytes,
-                    record.log_bytes,
+                    record.finality_proof_bytes,
+                    record.event_log_bytes,
                     record.receipt_bytes,
-                    record.prefix_bytes
+                    record.record_prefix_bytes
                 ),
             ),
         ]))?;
@@ -704,8 +704,8 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "block_hash": spec.genesis_block.header.hash_slow(),
         "timestamp": spec.genesis_block.header.timestamp,
         "gas_limit": spec.gas_limit,
-        "quorum_rule": axolotl.quorum,
-        "quorum": axolotl.quorum.quorum(n),
+        "quorum_rule": axolotl.quorum_rule,
+        "quorum": axolotl.quorum_rule.quorum(n),
         "authority_key": axolotl.authority_key,
         "offline_keys": axolotl.offline_keys,
         "owners": axolotl.owners,
@@ -728,7 +728,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
     let n = axolotl.validators.len();
     let Funds { accounts, wei, .. } = *funds;
     let time = UNIX_EPOCH.checked_add(std::time::Duration::from_secs(header.timestamp));
-    let rule = match axolotl.quorum {
+    let rule = match axolotl.quorum_rule {
         QuorumRule::Byzantine => format!("{} may be Byzantine", (n - 1) / 3),
         QuorumRule::Majority => "none may be Byzantine".to_owned(),
     };
@@ -764,7 +764,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         ("Offline keys", offline),
         (
             "Quorum",
-            format!("{} of {n} ({rule})", axolotl.quorum.quorum(n)),
+            format!("{} of {n} ({rule})", axolotl.quorum_rule.quorum(n)),
         ),
     ]);
     text.push('\n');

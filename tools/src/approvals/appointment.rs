@@ -31,8 +31,8 @@ impl<'a> Nomination<'a> {
         generation: Option<u64>,
     ) -> anyhow::Result<Self> {
         let appointment = Appointment {
-            generation: generation.unwrap_or(0),
-            key,
+            authority_generation: generation.unwrap_or(0),
+            authority_key: key,
             approvals: Vec::new(),
         };
         let file = read_decision(path)?.unwrap_or(AppointmentFile {
@@ -76,8 +76,11 @@ impl<'a> Nomination<'a> {
             let past = async { history::fetch(&node()?).await }
                 .await
                 .context("the first owner to sign needs a node, to learn the current owners")?;
-            self.file.records_since_genesis =
-                Some(past.into_iter().map(|change| change.signed).collect());
+            self.file.records_since_genesis = Some(
+                past.into_iter()
+                    .map(|change| change.signed_record)
+                    .collect(),
+            );
         }
         let (set, key) = (self.validators()?, &self.approver.key);
         let (owners, charter) = set.ownership().zip(set.charter()).context(
@@ -89,13 +92,14 @@ impl<'a> Nomination<'a> {
             set.epoch()
         );
         let (appointment, anchored) = (&mut self.file.appointment, charter.generation());
-        if appointment.generation == 0 {
-            appointment.generation = anchored.saturating_add(1);
+        if appointment.authority_generation == 0 {
+            appointment.authority_generation = anchored.saturating_add(1);
         }
         ensure!(
-            (1..=MAX_GENERATION_STEP).contains(&appointment.generation.saturating_sub(anchored)),
+            (1..=MAX_GENERATION_STEP)
+                .contains(&appointment.authority_generation.saturating_sub(anchored)),
             "generation {}: it must be above {anchored}, by at most {MAX_GENERATION_STEP}",
-            appointment.generation
+            appointment.authority_generation
         );
         let decision = appointment.decision_of_owners(charter);
         self.sign(decision, log).await
@@ -148,7 +152,9 @@ impl<'a> Nomination<'a> {
             appointment,
         );
         let Appointment {
-            generation, key, ..
+            authority_generation: generation,
+            authority_key: key,
+            ..
         } = appointment;
         if format.json {
             return output::print_json(&json!({

@@ -40,7 +40,7 @@ pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>
         }
         for change in page {
             let follows = all.last().is_none_or(|last| {
-                change.signed.record.predecessor_hash == last.record_hash
+                change.signed_record.record.predecessor_hash == last.record_hash
                     && change.epoch > last.epoch
             });
             ensure!(
@@ -73,7 +73,7 @@ pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result
         };
         [
             past.epoch.to_string(),
-            past.height.to_string(),
+            past.last_height_before_epoch.to_string(),
             time.unwrap_or_default(),
             approvers,
             past.change_description.clone(),

@@ -72,7 +72,7 @@ impl Pending {
             .approve(
                 &change.chain,
                 &ApprovableDecision::Record { hash },
-                &mut review.signed.approvals,
+                &mut review.signed_record.approvals,
             )
             .await?;
         let next = match self {
@@ -82,7 +82,7 @@ impl Pending {
                 all.retain(|other| other.report.record_hash != hash);
                 all.push(
                     PendingRecordReport {
-                        review: Some(Box::new(review)),
+                        offline_review_data: Some(Box::new(review)),
                         waits_for: None,
                         ..change.report.clone()
                     }
@@ -130,7 +130,7 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
     {
         states.push((
             change.report.record_hash,
-            deliver(node, change, &change.review.signed.approvals).await?,
+            deliver(node, change, &change.review.signed_record.approvals).await?,
         ));
     }
     ensure!(
@@ -169,7 +169,7 @@ async fn deliver(
         {
             if approvals.iter().all(|own| {
                 held.review
-                    .signed
+                    .signed_record
                     .approvals
                     .iter()
                     .any(|one| one.key == own.key)
@@ -183,7 +183,7 @@ async fn deliver(
                     }));
             }
         } else {
-            let later = match history::page(node, change.review.predecessor.number).await {
+            let later = match history::page(node, change.review.predecessor_record.number).await {
                 Err(RpcError::Refused { .. }) => {
                     return Ok(
                         "The record is no longer pending; `axolotl status` shows its state."

@@ -58,9 +58,9 @@ impl RecordsArgs {
         chain: &ChainRef,
         appointment: &Appointment,
     ) -> anyhow::Result<()> {
-        let generation = appointment.generation;
+        let generation = appointment.authority_generation;
         let entry = format!("{}-generation-{generation}", chain.genesis_hash);
-        match self.reserve(key, &entry, &appointment.key.to_string())? {
+        match self.reserve(key, &entry, &appointment.authority_key.to_string())? {
             None => Ok(()),
             Some(_) => bail!(
                 "generation {generation}: {} has appointed another authority to it; choose a higher generation",

@@ -11,7 +11,7 @@ use axolotl_common::{
     owners::{OwnerSeatShare, check_succession},
     params::GenesisOnlyParams,
     proposal::{approvers, describe, newly_barred},
-    registry_api::{PendingRecordReport, RecordReview, SeatReport},
+    registry_api::{OfflineRecordReviewData, PendingRecordReport, SeatReport},
 };
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub(crate) struct Reviewed {
     /// The quorum once the record is in force.
     quorum: usize,
     warnings: Vec<String>,
-    pub(super) review: RecordReview,
+    pub(super) review: OfflineRecordReviewData,
     #[serde(skip)]
     pub(super) chain: ChainRef,
     #[serde(skip)]
@@ -35,15 +35,15 @@ impl TryFrom<PendingRecordReport> for Reviewed {
     type Error = anyhow::Error;
 
     fn try_from(claimed: PendingRecordReport) -> anyhow::Result<Self> {
-        let review = *claimed.review.context(
+        let review = *claimed.offline_review_data.context(
             "the record itself is missing, so it cannot be checked; ask a node of this release",
         )?;
         let chain = ChainRef {
             id: ChainId(review.chain_id),
             genesis_hash: review.genesis_hash,
         };
-        let (signed, record) = (&review.signed, &review.signed.record);
-        let [old, new] = [&review.predecessor, record]
+        let (signed, record) = (&review.signed_record, &review.signed_record.record);
+        let [old, new] = [&review.predecessor_record, record]
             .map(|record| ValidatorSet::new(&chain, record, review.quorum_rule));
         ensure!(
             new.record_hash() == claimed.record_hash
@@ -70,7 +70,7 @@ impl TryFrom<PendingRecordReport> for Reviewed {
 
 impl Reviewed {
     fn record(&self) -> &EpochRecord {
-        &self.review.signed.record
+        &self.review.signed_record.record
     }
 
     /// Returns everything that an approver agrees to.
@@ -126,7 +126,7 @@ impl Reviewed {
                 .as_ref()
                 .map(|why| ("Waits for", why.message.clone())),
         );
-        if report.owners.is_empty() {
+        if report.resulting_owners.is_empty() {
             let gains = record
                 .members
                 .iter()
@@ -147,7 +147,7 @@ impl Reviewed {
             ]
             .map(table::plain)
         };
-        let seats: Vec<_> = report.seats.iter().map(seat).collect();
+        let seats: Vec<_> = report.resulting_seats.iter().map(seat).collect();
         [
             table::facts(&facts),
             self.owners(),
@@ -158,10 +158,10 @@ impl Reviewed {
 
     /// Returns each parameter that the record sets, with its old and its new value.
     fn parameters(&self) -> Vec<String> {
-        let schedule = &self.review.params;
+        let schedule = &self.review.params_before_record;
         let old = schedule.newest().entries();
         let new = match self.record().kind.params() {
-            Some(ParamsChange::Set(request)) => request.values.entries(),
+            Some(ParamsChange::Set(request)) => request.new_values.entries(),
             Some(ParamsChange::Cancel | ParamsChange::Revoke) => schedule
                 .in_force
                 .entries()
@@ -186,7 +186,7 @@ impl Reviewed {
                 .ownership()
                 .map(|owned| owned.shares())
                 .unwrap_or_default(),
-            &self.report.owners,
+            &self.report.resulting_owners,
         );
         let row = |share: &OwnerSeatShare, state: String| {
             [
@@ -250,8 +250,11 @@ fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
     warnings
 }
 
-fn rule_warnings(review: &RecordReview) -> Vec<String> {
-    let (kind, before) = (&review.signed.record.kind, review.params.newest());
+fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
+    let (kind, before) = (
+        &review.signed_record.record.kind,
+        review.params_before_record.newest(),
+    );
     if matches!(kind, RecordKind::Fork(change) if change.fork().is_some()) {
         return vec!["a fork cannot be undone once its height has come".to_owned()];
     }
@@ -260,14 +263,14 @@ fn rule_warnings(review: &RecordReview) -> Vec<String> {
     };
     let fixed = GenesisOnlyParams {
         timing: review.timing.clone(),
-        max_log_bytes: None,
+        max_log_bytes_per_block: None,
     };
     let mut warnings: Vec<String> = fixed
-        .warnings(&before.updated(&request.values))
+        .warnings(&before.updated(&request.new_values))
         .iter()
         .map(ToString::to_string)
         .collect();
-    if request.values.administrator_changes().is_some() {
+    if request.new_values.administrator_changes().is_some() {
         let effect = if before.requires_account_roles {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"
         } else {

@@ -74,7 +74,7 @@ fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
             args.records.reserve_epoch(
                 &args.key,
                 &chain,
-                Epoch(short.message_number),
+                Epoch(short.epoch_or_directive_number),
                 short.full_payload_digest,
             )?;
         }

@@ -10,7 +10,7 @@ use anyhow::ensure;
 use axolotl_client::{options::OutputArgs, output};
 use axolotl_common::{
     Epoch,
-    registry_api::{DisownRequest, Notice},
+    registry_api::{DisownTimelineRequest, Notice},
 };
 use axolotl_settings::Sources;
 use clap::Args;
@@ -61,7 +61,7 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
         .command(
             Method::POST,
             "/backup/disown",
-            Some(json!(DisownRequest {
+            Some(json!(DisownTimelineRequest {
                 timeline,
                 approvals
             })),
@@ -81,8 +81,8 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
         }
 
         let growing = status
-            .archive
-            .and_then(|archive| archive.undisownable_timeline);
+            .backup_archive
+            .and_then(|archive| archive.timeline_too_active_to_disown);
         ensure!(
             growing != Some(timeline),
             "timeline {timeline} still grows, so its site runs, and clients may use it; nothing was disowned. If that site is a \

@@ -16,7 +16,7 @@ use axolotl_chain::{BlockFeedFrame, ChainEndSummary, HistoryVerifier, TimelineAn
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
-    registry_api::{ArchiveProgress, ArchiveProgressResponse, ArchivedBlock, KnownArchive},
+    registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity},
 };
 use serde_json::json;
 use tokio::{
@@ -333,9 +333,9 @@ impl Archiver {
                 .await
                 .inspect_err(|_| self.make_room(session, &line))?;
             *last_base = Some(Instant::now());
-            session.retain(&base.holdings.position.timelines);
+            session.retain(&base.holdings.chain_end.timelines);
             // Unlike a stream, it shows a record that no block carries yet.
-            line.clone_from(&base.holdings.position.timelines);
+            line.clone_from(&base.holdings.chain_end.timelines);
             catalog.bases.push(base);
         }
         let found = catalog
@@ -397,7 +397,7 @@ impl Archiver {
                 let archived = ArchivedBlock {
                     height: end.height,
                     timestamp: end.timestamp,
-                    was_chain_head: frame.is_at_head,
+                    was_head_of_source_node: frame.is_at_head,
                 };
                 // Only a stream that lasts shows that a failure is over.
                 if end.height > from || is_idle {
@@ -665,7 +665,7 @@ impl Archiver {
             let age = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
             if !needs_base
                 && age < interval.as_secs()
-                && base.holdings.position.timelines.0.len() >= line.0.len()
+                && base.holdings.chain_end.timelines.0.len() >= line.0.len()
             {
                 continue;
             }
@@ -677,7 +677,7 @@ impl Archiver {
                             .iter_mut()
                             .for_each(|footing| footing.base = base.clone());
                     });
-                    session.retain(&base.holdings.position.timelines);
+                    session.retain(&base.holdings.chain_end.timelines);
                     SEGMENT_INTERVAL
                 }
                 Err(error) => {
@@ -703,8 +703,8 @@ impl Archiver {
                 }
             });
             let footing = state.footing;
-            let mut progress = ArchiveProgress {
-                archived: state.archived.filter(|_| footing.is_some()),
+            let mut progress = ArchiverReport {
+                newest_restorable_block: state.archived.filter(|_| footing.is_some()),
                 first_unrestorable_block: (state.is_lost && state.failure.is_some())
                     .then_some(Height(0)),
                 failure: state.failure.or(own_failure.take()).or(state.pack_failure),
@@ -713,13 +713,13 @@ impl Archiver {
             if let Some(Footing { session, base, .. }) = &footing {
                 let url = self.job.url.to_string();
                 progress.oldest_block = state.oldest_block.or(Some(base.holdings.oldest_block));
-                progress.archive = Some(self.known(session));
+                progress.archive_identity = Some(self.known(session));
                 session.findings.amend(&mut progress, &url);
 
                 if !state.lost_packs.is_empty() {
                     let failure = format!("{url}: {}", lost_packs_advice(&state.lost_packs));
                     progress.failure.get_or_insert(failure);
-                    progress.verified = None;
+                    progress.last_verified_block = None;
                 }
                 if let Some(timeline) = state.disowned {
                     progress.disowned_timeline = Some(timeline.epoch);
@@ -736,7 +736,7 @@ impl Archiver {
                 is_announced = false;
             }
             shown.clone_from(&progress.failure);
-            let (archived, has_footing) = (progress.archived, footing.is_some());
+            let (archived, has_footing) = (progress.newest_restorable_block, footing.is_some());
             let save = async |revision: Hash| match footing {
                 Some(footing) => Box::pin(keep_registry(footing, revision, &mut saved)).await,
                 None => Ok(()),
@@ -754,7 +754,7 @@ impl Archiver {
             self.state
                 .send_modify(|state| state.has_tried_registry = has_footing);
             let is_news = !is_announced && shown.is_none() && own_failure.is_none();
-            if let Some(block) = archived.filter(|block| block.was_chain_head && is_news) {
+            if let Some(block) = archived.filter(|block| block.was_head_of_source_node && is_news) {
                 self.announce(
                     "following",
                     block.height,
@@ -771,8 +771,8 @@ impl Archiver {
         }
     }
 
-    fn known(&self, session: &Session) -> KnownArchive {
-        KnownArchive {
+    fn known(&self, session: &Session) -> BackupArchiveIdentity {
+        BackupArchiveIdentity {
             location_hash: self.job.place(),
             encryption_key_fingerprint: session.archive.fingerprint(),
             is_archiver_supervised: self.job.args.supervised,
@@ -801,16 +801,16 @@ pub(super) fn list_pause(segments: usize) -> Duration {
 /// the validators that go with that block.
 pub(super) async fn report(
     client: &RegistryClient,
-    mut progress: ArchiveProgress,
+    mut progress: ArchiverReport,
     save: impl AsyncFnOnce(Hash) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     const PATH: &str = "/backup/progress";
-    let archived = progress.archived.take();
+    let archived = progress.newest_restorable_block.take();
     let response = client.post(PATH, &progress).await?;
-    let receipt: ArchiveProgressResponse = client.whole(response).await?.json()?;
+    let receipt: ArchiverReportResponse = client.whole(response).await?.json()?;
     save(receipt.registry_backup_revision).await?;
     if archived.is_some() {
-        progress.archived = archived;
+        progress.newest_restorable_block = archived;
         client.whole(client.post(PATH, &progress).await?).await?;
     }
     Ok(())

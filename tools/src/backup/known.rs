@@ -11,7 +11,7 @@ use axolotl_archive::{Archive, ArchiveError, Credentials, Store};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{
     Hash,
-    registry_api::{KnownArchive, StatusResponse},
+    registry_api::{BackupArchiveIdentity, StatusResponse},
 };
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::Sources;
@@ -60,7 +60,7 @@ pub(super) fn place(url: &BackupUrl, mounted_from: Option<&Path>) -> Hash {
 
 /// Returns the fingerprint of the archive that has worked at a place.
 pub(super) async fn key_at(registry: &RegistryClient, place: Hash) -> anyhow::Result<Option<Hash>> {
-    let known: Vec<KnownArchive> = match registry.read(PATH).await {
+    let known: Vec<BackupArchiveIdentity> = match registry.read(PATH).await {
         // A registry of 0.4.
         Err(error) if is_absent(&error) => return Ok(None),
         known => known?,
@@ -95,7 +95,7 @@ pub(super) async fn start_over(
     let registry = args
         .chain
         .operator(&args.chain.find(sources, Purpose::Backup)?)?;
-    let known: Vec<KnownArchive> = registry.read(PATH).await?;
+    let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await?;
     registry.command(Method::DELETE, PATH, None).await?;
     await_archiver(&registry).await?;
     match args.output.json {
@@ -115,7 +115,7 @@ async fn await_archiver(registry: &RegistryClient) -> anyhow::Result<()> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let status: StatusResponse = registry.status().await?;
-        match status.archive.and_then(|archive| archive.failure) {
+        match status.backup_archive.and_then(|archive| archive.failure) {
             None => return Ok(()),
             Some(failure) if Instant::now() >= deadline => {
                 bail!("a new archive is allowed, but the archiver still fails: {failure}")

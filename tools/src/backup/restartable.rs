@@ -85,7 +85,7 @@ fn position_at(
 ) -> anyhow::Result<ChainEndSummary> {
     let stage = stages.iter().rfind(|stage| stage.base.height() <= height);
     let stage = stage.context("the block is below every base snapshot")?;
-    let mut position = stage.base.holdings.position.clone();
+    let mut position = stage.base.holdings.chain_end.clone();
 
     let leg = stage.legs.iter().find(|(_, last)| height <= *last);
     if let Some((segment, _)) = leg.filter(|_| height > position.height)

@@ -11,7 +11,7 @@ use axolotl_chain::TimelineAncestry;
 use axolotl_client::output;
 use axolotl_common::{
     Height,
-    registry_api::{ArchiveProgress, VerifiedBlock},
+    registry_api::{ArchiverReport, VerifiedArchiveBlock},
 };
 use axolotl_service::duty_cycle::DutyCycle;
 use parking_lot::Mutex;
@@ -72,7 +72,7 @@ pub(super) struct Findings(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     pending: Vec<Pending>,
-    verified: Option<VerifiedBlock>,
+    verified: Option<VerifiedArchiveBlock>,
     /// ID of the last base that a repair has read back. A repair that keeps failing must not download it each time.
     read_back: Option<String>,
     /// The block at which the next pass continues with the packs.
@@ -140,9 +140,9 @@ impl Findings {
     }
 
     /// Corrects a report. Damage is a failure while it costs the newest block, or once its repair has failed.
-    pub(super) fn amend(&self, progress: &mut ArchiveProgress, url: &str) {
+    pub(super) fn amend(&self, progress: &mut ArchiverReport, url: &str) {
         let known = self.0.lock();
-        progress.verified.clone_from(&known.verified);
+        progress.last_verified_block.clone_from(&known.verified);
         for one in &known.pending {
             if let Damage::Pack(pack) = &one.finding.damage {
                 progress.oldest_block = progress.oldest_block.max(Some(pack.0.last.next()));
@@ -163,7 +163,9 @@ impl Findings {
                 });
             progress.failure = Some(format!("{url}: {}; {repair}", finding.cause));
             progress.first_unrestorable_block = finding.lost_from;
-            progress.archived.take_if(|_| finding.lost_from.is_some());
+            progress
+                .newest_restorable_block
+                .take_if(|_| finding.lost_from.is_some());
         }
     }
 }
@@ -179,9 +181,10 @@ pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> D
         end,
         &mut |finding| is_complete.set(findings.add(finding) && is_complete.get()),
         || {
-            findings.0.lock().verified = is_complete
-                .get()
-                .then_some(VerifiedBlock { height: end, time });
+            findings.0.lock().verified = is_complete.get().then_some(VerifiedArchiveBlock {
+                height: end,
+                verification_started_at: time,
+            });
         },
     );
     // After a restart, the time picks the first pack. Frequent restarts would otherwise leave the later ones unread.

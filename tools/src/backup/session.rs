@@ -12,8 +12,8 @@ use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, disowned,
     registry_api::{
-        ArchiveProgress, ArchiveProgressResponse, BackupSummary, KnownArchive, MembershipResponse,
-        StatusResponse,
+        ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity, BackupSummary,
+        MembershipResponse, StatusResponse,
     },
     registry_backup,
 };
@@ -145,7 +145,7 @@ impl Session {
     }
 
     /// Reports how far the archive reaches, and returns whether that shows the site to be an old copy.
-    pub(super) async fn report_end(&self, archive: KnownArchive) -> anyhow::Result<bool> {
+    pub(super) async fn report_end(&self, archive: BackupArchiveIdentity) -> anyhow::Result<bool> {
         let status: StatusResponse = self.registry.status().await?;
         ensure!(
             status.genesis_hash == Some(self.archive.genesis()),
@@ -155,14 +155,14 @@ impl Session {
         let mut growing_timeline = None;
         loop {
             let found = Some(self.watch().look(status.epoch)?);
-            let progress = ArchiveProgress {
+            let progress = ArchiverReport {
                 archive_end: found,
-                archive: Some(archive),
-                undisownable_timeline: growing_timeline,
+                archive_identity: Some(archive),
+                timeline_too_active_to_disown: growing_timeline,
                 ..Default::default()
             };
             let response = self.registry.post("/backup/progress", &progress).await?;
-            let receipt: ArchiveProgressResponse = self.registry.whole(response).await?.json()?;
+            let receipt: ArchiverReportResponse = self.registry.whole(response).await?.json()?;
 
             // A registry of 0.6 repeats a request that was refused.
             let requested = receipt
@@ -246,8 +246,8 @@ impl Session {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
             state_only: false,
-            source,
-            bytes,
+            source_node: source,
+            size_bytes: bytes,
         };
         Ok(NewBase {
             base,

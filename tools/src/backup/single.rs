@@ -150,7 +150,7 @@ impl Single {
     pub(super) fn has_all_bytes(&self, manifest: &Manifest) -> bool {
         let size = |name| Some(self.file(name).metadata().ok()?.len());
         let total: Option<u64> = [CHAIN, GENESIS, REGISTRY].into_iter().map(size).sum();
-        total == Some(manifest.summary.bytes)
+        total == Some(manifest.summary.size_bytes)
     }
 
     /// Reads and checks the genesis. A large one needs files in `scratch`.
@@ -201,7 +201,7 @@ impl Single {
         let (key, appointment) = self.authority(password)?;
         let appointment = appointment.filter(|appointment| {
             key.as_ref()
-                .is_some_and(|key| key.public() == appointment.key)
+                .is_some_and(|key| key.public() == appointment.authority_key)
         });
         if let (Some(key), None) = (&key, &appointment) {
             check_authority(spec, None, key.public(), None).with_context(name)?;
@@ -238,7 +238,7 @@ impl Single {
             };
             if let Some(appointment) = &appointment {
                 verified
-                    .check_authority(appointment.key, Some(appointment))
+                    .check_authority(appointment.authority_key, Some(appointment))
                     .context(REGISTRY)?;
             }
             Ok((verified.contents, timelines))

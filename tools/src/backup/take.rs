@@ -108,8 +108,8 @@ impl Attempt<'_> {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
             state_only: self.options.state_only,
-            source,
-            bytes: bytes + chain_bytes,
+            source_node: source,
+            size_bytes: bytes + chain_bytes,
         };
         let manifest = Manifest {
             has_authority_key: has_key.or(announced),
@@ -125,7 +125,7 @@ impl Attempt<'_> {
         if !self.options.state_only && !spec.origin().is_history_complete(manifest.oldest_block) {
             output::note(&format!(
                 "warning: {} has no blocks below {}, so the backup lacks them",
-                manifest.summary.source, manifest.oldest_block
+                manifest.summary.source_node, manifest.oldest_block
             ));
         }
         let path = self.target.publish(&manifest)?;

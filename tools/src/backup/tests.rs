@@ -13,9 +13,7 @@ use axolotl_archive::{Base, Credentials, Damage, Store};
 use axolotl_chain::{BlockFeed, Timeline, TimelineAncestry};
 use axolotl_common::{
     Hash, Height, Origin,
-    registry_api::{
-        ArchiveProgress, ArchiveProgressResponse, ArchivedBlock, BackupSource, Problem,
-    },
+    registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupSource, Problem},
     registry_backup,
 };
 use parking_lot::Mutex;
@@ -242,7 +240,7 @@ async fn a_source_that_dies_or_sends_a_damaged_chain_is_followed_by_the_next() {
     site.reply("/nodes/node2/snapshot", whole(damaged));
     site.reply("/nodes/node3/snapshot", whole(site.snapshot.clone()));
     let good = site.take(1, None).await.unwrap();
-    assert_eq!(good.manifest.summary.source, NodeId::numbered(3));
+    assert_eq!(good.manifest.summary.source_node, NodeId::numbered(3));
     assert!(fs::read(good.path.join(CHAIN)).unwrap() == site.snapshot);
     assert_eq!(site.reported(), "/backup/success");
 
@@ -395,7 +393,7 @@ fn the_pause_between_listings_grows_with_the_archive() {
 #[tokio::test]
 async fn a_block_is_reported_only_after_the_registry_is_saved() {
     let (site, revision) = (Site::new().await, Hash([7; 32]));
-    let receipt = serde_json::to_vec(&ArchiveProgressResponse {
+    let receipt = serde_json::to_vec(&ArchiverReportResponse {
         registry_backup_revision: revision,
         is_site_behind_archive: false,
         timeline_to_disown: None,
@@ -404,11 +402,11 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
     site.reply("/backup/progress", whole(receipt));
     for (is_saved, calls) in [(false, 1), (true, 2)] {
         site.asked.lock().clear();
-        let progress = ArchiveProgress {
-            archived: Some(ArchivedBlock {
+        let progress = ArchiverReport {
+            newest_restorable_block: Some(ArchivedBlock {
                 height: Height(5),
                 timestamp: 0,
-                was_chain_head: true,
+                was_head_of_source_node: true,
             }),
             ..Default::default()
         };
@@ -429,7 +427,7 @@ fn pending(session: &Session) -> Vec<Damage> {
 }
 
 fn lost_from(session: &Session) -> Option<Height> {
-    let mut progress = ArchiveProgress::default();
+    let mut progress = ArchiverReport::default();
     session.findings.amend(&mut progress, "the archive");
     progress.first_unrestorable_block
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{
     PublicKey,
-    registry_api::{NodeState, NodeStatus, SymptomCode},
+    registry_api::{NodeState, NodeStatus, VotingFaultCode},
 };
 use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
@@ -381,8 +381,8 @@ fn judge_vote(facts: &Observations) -> Finding {
             return warn("vote", found, UNFIT_ADVICE);
         }
         let equivocates = |node: &&NodeStatus| {
-            let symptom = node.symptom.as_ref();
-            symptom.is_some_and(|symptom| symptom.code == SymptomCode::Equivocating)
+            let symptom = node.voting_fault.as_ref();
+            symptom.is_some_and(|symptom| symptom.code == VotingFaultCode::Equivocating)
         };
         if let Some(node) = status.nodes.values().find(equivocates) {
             let found = format!("{} signed two conflicting messages", node.id);
@@ -390,10 +390,10 @@ fn judge_vote(facts: &Observations) -> Finding {
             return warn("vote", found, advice);
         }
         let silent = status.nodes.values().filter_map(|node| {
-            let symptom = node.symptom.as_ref()?;
+            let symptom = node.voting_fault.as_ref()?;
             Some(format!(
                 "{} is {} ({})",
-                node.id, symptom.code, symptom.text
+                node.id, symptom.code, symptom.description
             ))
         });
         let silent: Vec<String> = silent.collect();
@@ -404,7 +404,7 @@ fn judge_vote(facts: &Observations) -> Finding {
         }
         // Single blocks that came too late are caused by load; an invalid one is never an accident.
         let lying = status.nodes.values().filter_map(|node| {
-            let faults = node.proposal_faults.as_ref()?;
+            let faults = node.block_proposal_faults.as_ref()?;
             (faults.invalid_blocks > 0).then(|| format!("{} {faults}", node.id))
         });
         let lying: Vec<String> = lying.collect();
@@ -505,14 +505,14 @@ fn judge_version(facts: &Observations) -> Finding {
     let mut versions = BTreeSet::new();
     let mut seen = Vec::new();
     if let Some((own, _)) = &facts.node {
-        versions.insert(own.version.clone());
-        seen.push(format!("the node {}", own.version));
+        versions.insert(own.software_version.clone());
+        seen.push(format!("the node {}", own.software_version));
     }
     if let Some(Ok(status)) = facts.registry.as_ref().map(|registry| &registry.status) {
         for node in status.nodes.values().filter(|node| node.is_healthy) {
-            versions.insert(node.version.clone());
-            if node.version != mine {
-                seen.push(format!("{} {}", node.id, node.version));
+            versions.insert(node.software_version.clone());
+            if node.software_version != mine {
+                seen.push(format!("{} {}", node.id, node.software_version));
             }
         }
     }

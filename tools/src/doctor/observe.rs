@@ -293,7 +293,7 @@ async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration)
         let names: BTreeSet<&str> = status
             .nodes
             .values()
-            .flat_map(|node| &node.addresses)
+            .flat_map(|node| &node.p2p_addresses)
             .filter_map(|address| address.strip_prefix("/dns4/")?.split('/').next())
             .collect();
         for name in names {

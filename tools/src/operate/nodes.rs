@@ -125,11 +125,17 @@ _ => {}
             Self::Start(_) => ("started", node.is_some_and(|node| node.is_healthy)),
             Self::Remove(_) => ("removed", node.is_none()),
             // A node that was barred is not listed until it runs again.
-            Self::Approve(_) => ("approved", node.is_none_or(|node| node.approved)),
+            Self::Approve(_) => (
+                "approved",
+                node.is_none_or(|node| node.is_approved_for_seat),
+            ),
             Self::Revoke(_) => ("revoked", !has_seat || status.chain_id.is_none()),
             Self::Prune { .. } => (
                 "pruned",
-                status.kept_data.iter().all(|data| data.node != *label),
+                status
+                    .removed_nodes_kept_data
+                    .iter()
+                    .all(|data| data.node != *label),
             ),
             // The registry answers after the kill.
             Self::Kill(_) => ("killed", true),

@@ -76,8 +76,8 @@ pub(crate) fn request(
     height: Option<u64>,
 ) -> anyhow::Result<ParamsRequest> {
     Ok(ParamsRequest {
-        values: values::read_update(assignments)?,
-        height: height.map(Height),
+        new_values: values::read_update(assignments)?,
+        activation_height: height.map(Height),
     })
 }
 
@@ -115,7 +115,7 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let operation = Operation::new(&flags, sources)?;
     if let Some(roles) = request
         .as_ref()
-        .and_then(|request| request.values.administrator_changes())
+        .and_then(|request| request.new_values.administrator_changes())
     {
         administrators::confirm(&operation, &roles, sources).await?;
     }
@@ -142,7 +142,7 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
 
 fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsRequest>) -> Progress {
     let own = status
-        .proposals
+        .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch == epoch);
     if let Some(own) = own.filter(|own| {
@@ -160,11 +160,11 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         let pending = status
             .params
             .as_ref()
-            .and_then(|params| params.pending.as_ref());
+            .and_then(|params| params.pending_record.as_ref());
         let line = pending.map_or("waiting for a block".to_owned(), ToString::to_string);
         return Progress::pending(
             match status
-                .proposals
+                .governance_proposals
                 .first()
                 .filter(|proposal| proposal.state.is_open())
             {
@@ -189,10 +189,10 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
     };
     // Values do not show who administers, so a record that was issued again must be in force itself.
     let last = status
-        .proposals
+        .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch >= epoch);
-    if request.values.administrator_changes().is_some()
+    if request.new_values.administrator_changes().is_some()
         && own.is_none()
         && last.is_some_and(|last| last.state != GovernanceProposalState::InForce)
     {
@@ -200,20 +200,20 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
             "the change was cancelled or replaced; see `axolotl status`".to_owned(),
         );
     }
-    match &params.next {
-        Some(next) if next.params.updated(&request.values) == next.params => {
+    match &params.scheduled_params {
+        Some(next) if next.params.updated(&request.new_values) == next.params => {
             let line = format!(
                 "scheduled for height {}; the head is {}",
-                next.height, status.height
+                next.activation_height, status.height
             );
-            if request.height.is_some() {
+            if request.activation_height.is_some() {
                 Progress::done(line)
             } else {
                 Progress::pending(line)
             }
         }
-        _ if params.in_force.updated(&request.values) == params.in_force => {
-            Progress::done(format!("in force: {}", request.values))
+        _ if params.in_force.updated(&request.new_values) == params.in_force => {
+            Progress::done(format!("in force: {}", request.new_values))
         }
         _ => Progress::failed(
             "the change was cancelled or replaced; see `axolotl params`".to_owned(),
@@ -244,15 +244,15 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
 /// Describes the changes that are under way, and the warnings.
 pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<String> {
     let mut text = String::new();
-    if let Some(next) = &params.next {
+    if let Some(next) = &params.scheduled_params {
         let values = next.params.changes_from(&params.in_force);
         writeln!(
             text,
             "from height {}: {values}; the head is {head}",
-            next.height
+            next.activation_height
         )?;
     }
-    if let Some(pending) = &params.pending {
+    if let Some(pending) = &params.pending_record {
         writeln!(text, "{pending}")?;
         if pending.change == ParamsChange::Withdraw {
             writeln!(

@@ -27,12 +27,12 @@ pub(super) fn epoch_of(decision: &Notice) -> anyhow::Result<Epoch> {
 /// Returns how far the record with this number is, if it is a withdrawal. Those are not listed themselves.
 pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progress> {
     let meant = status
-        .proposals
+        .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch <= epoch)
         .filter(|proposal| proposal.epoch < epoch)?;
     // A block may carry one that the withdrawn proposal had replaced.
-    let carried = status.proposals.iter().find(|other| {
+    let carried = status.governance_proposals.iter().find(|other| {
         other.predecessor_epoch == meant.predecessor_epoch
             && other.epoch < epoch
             && other.state == GovernanceProposalState::InForce
@@ -60,7 +60,7 @@ pub(crate) fn lines(proposals: &[GovernanceProposalStatus]) -> impl Iterator<Ite
 /// Returns what a proposal that was just signed still needs, apart from a block.
 pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
     let open = status
-        .proposals
+        .governance_proposals
         .first()
         .filter(|proposal| proposal.state.is_open())?;
     if !status.consensus_possible {
@@ -89,8 +89,8 @@ pub(crate) async fn report(
         let is_delayed = status
             .params
             .iter()
-            .flat_map(|params| &params.pending)
-            .any(|pending| pending.unapproved_delay_s > 0);
+            .flat_map(|params| &params.pending_record)
+            .any(|pending| pending.delay_without_approval_s > 0);
         match withdrawal(&status, epoch) {
             Some(Progress {
                 stage: Stage::Failed,
@@ -104,11 +104,11 @@ pub(crate) async fn report(
         }
     };
     let mut text = format!("{decision}\n");
-    for line in lines(&status.proposals) {
+    for line in lines(&status.governance_proposals) {
         writeln!(text, "{line}")?;
     }
     if status
-        .proposals
+        .governance_proposals
         .iter()
         .any(|proposal| proposal.state == GovernanceProposalState::Withdrawing)
     {

@@ -46,12 +46,12 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
         bail!("the registry reports no lost quorum, so nothing was changed; see `axolotl status`");
     };
     // The registry refuses the request if this epoch ends while the operator reads the question.
-    let epoch = recovery.epoch;
+    let epoch = recovery.epoch_without_quorum;
     operation.confirm(&format!("Epoch {epoch}: {}\nThe chain will continue from {} of its {} validators; the highest block reported is {}. Finalised blocks \
          that the survivors lack are lost with their transactions, and the chain records this permanently. To avoid that, get {} validators \
          running with their disks.", recovery.summary.message, recovery.survivor_count, recovery.validator_count, status.height, recovery.quorum))?;
     let request = RecoverRequest {
-        epoch,
+        epoch_in_force: epoch,
         accept_data_loss: args.accept_data_loss,
         take_over: false,
         approvals,
@@ -93,7 +93,9 @@ async fn accept_lost_history(
     let decision = decide(
         &operation.registry,
         "/history/loss",
-        Some(json!(HistoryLoss { blocks })),
+        Some(json!(HistoryLoss {
+            lost_blocks: blocks
+        })),
     )
     .await?;
     let done =

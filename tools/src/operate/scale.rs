@@ -80,10 +80,9 @@ fn observers(status: &StatusResponse, wanted: usize) -> Progress {
         "healthy observers: {}, target: {}",
         observers.healthy_count, observers.desired_count
     );
-    let managed = status
-        .nodes
-        .values()
-        .filter(|node| node.role == Role::Observer && node.managed && node.is_healthy);
+    let managed = status.nodes.values().filter(|node| {
+        node.role == Role::Observer && node.is_managed_by_registry && node.is_healthy
+    });
     if observers.requested_by_operator != wanted {
         Progress::failed(format!(
             "the number was changed to {} meanwhile",

@@ -109,10 +109,9 @@ async fn run_params(
         let status = registry.status().await.with_context(unknown)?;
         let params = params::of(&status).with_context(unknown)?;
         if params.last_change_epoch >= Some(epoch)
-            || params
-                .pending
-                .as_ref()
-                .is_some_and(|pending| pending.needs_approval || pending.unapproved_delay_s > 0)
+            || params.pending_record.as_ref().is_some_and(|pending| {
+                pending.needs_approval || pending.delay_without_approval_s > 0
+            })
         {
             break status;
         }
@@ -128,7 +127,7 @@ async fn run_params(
         return params::show(&status, true);
     }
     let (params, mut text) = (params::of(&status)?, messages(&[signed]));
-    if params.pending.is_none() && params.next.is_none() {
+    if params.pending_record.is_none() && params.scheduled_params.is_none() {
         text.push_str("done: a block has carried the record\n");
     }
     Ok(text + &params::outlook(params, status.height)?)

@@ -96,7 +96,7 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
     ]
     .into_iter()
     .flatten()
-    .max_by_key(|appointment| appointment.generation);
+    .max_by_key(|appointment| appointment.authority_generation);
     let bytes = encrypted(&password, key, appointment, store, None);
     // A bare name has no directory that could be synced.
     let file = std::path::absolute(&args.file)?;

@@ -19,7 +19,7 @@ use axolotl_registry::{
         transfer::transfer,
     },
 };
-use axolotl_registry_core::{kernel::failover::StoreWitness, stored::StoreWrite};
+use axolotl_registry_core::{kernel::failover::StoreRollbackWitness, stored::StoreWrite};
 use axolotl_registry_server::{
     adopt::{appointment_path, read_appointment},
     app::create_data_dir,
@@ -212,7 +212,7 @@ async fn recover(etcd: &Etcd) -> anyhow::Result<String> {
     exclusively(etcd, |mut store| {
         store.check_usable()?;
         // One transaction, so that the store is harmless if the larger batch is interrupted.
-        store.drop_unwitnessed(&StoreWitness::default())?;
+        store.drop_unwitnessed(&StoreRollbackWitness::default())?;
         Ok(store.fill(&store.copy()?)?)
     })
     .await?;

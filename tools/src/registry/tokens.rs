@@ -74,7 +74,7 @@ pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Re
         } => {
             let authority = operator.secrets(sources)?.authority()?;
             let request = json!(TokenRequest {
-                key,
+                bound_node_key: key,
                 valid_for_s: valid_for.as_secs()
             });
             let issued: TokenIssued = operator
@@ -123,7 +123,7 @@ fn table(tokens: &TokensResponse) -> anyhow::Result<String> {
         writeln!(text, "{id}  any node may connect")?;
     }
     for token in &tokens.validator_tokens {
-        let what = match (&token.used_by, &token.key) {
+        let what = match (&token.used_by, &token.bound_node_key) {
             (Some(node), _) => format!("used by {node}"),
             (None, Some(key)) => format!("one validator, key {key}, until {}", token.expires),
             (None, None) => format!("one validator, until {}", token.expires),

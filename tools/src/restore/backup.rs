@@ -49,10 +49,10 @@ pub(super) struct Backup {
     pub(super) genesis_file: PathBuf,
     /// The registry's backup. A bare snapshot has none. An archive is accepted without one if the
     /// site's own registry survives.
-    pub(super) registry: Option<RegistryBackup>,
+    pub(super) registry_backup: Option<RegistryBackup>,
     blocks: BackupBlocks,
     /// When the backup's contents were listed. An archive's growth is measured from this time.
-    listed_at: Instant,
+    contents_listed_at: Instant,
 }
 
 /// The registry's part of a backup.
@@ -74,11 +74,11 @@ enum BackupBlocks {
     },
 }
 
-/// A verified part of a backup: a snapshot, and the blocks that lead from it to block `end`.
+/// A verified part of a backup: a snapshot, and the blocks that lead from it to block `chain_end`.
 pub(super) struct VerifiedBackupSpan {
-    pub(super) end: ChainEndSummary,
-    /// The archive's base and segments. `None` for a snapshot file, whose state is that of `end`.
-    route: Option<Route>,
+    pub(super) chain_end: ChainEndSummary,
+    /// The archive's base and segments. `None` for a snapshot file, whose state is that of `chain_end`.
+    archive_snapshot_and_segments: Option<Route>,
 }
 
 /// Verifies the state in a snapshot file, and returns which blocks the file has.
@@ -102,7 +102,7 @@ pub(super) fn snapshot_holdings(
     let oldest = Height(history.height().0.saturating_sub(older_blocks));
     Ok(HeldBlocks {
         oldest_block: oldest.max(spec.origin().first_block()),
-        position: history.position(),
+        chain_end: history.position(),
     })
 }
 
@@ -191,9 +191,9 @@ impl Backup {
             url: BackupUrl::Directory(snapshot.clone()),
             spec,
             genesis_file: genesis.to_owned(),
-            registry: None,
+            registry_backup: None,
             blocks: BackupBlocks::Single { snapshot, holdings },
-            listed_at: Instant::now(),
+            contents_listed_at: Instant::now(),
         })
     }
 
@@ -228,7 +228,7 @@ impl Backup {
             let registry = Some(decrypt(fs::read(&registry).at("read", &registry)?)?);
             return Ok(Self {
                 url,
-                registry,
+                registry_backup: registry,
                 ..Self::of_snapshot(&snapshot, &genesis)?
             });
         }
@@ -250,12 +250,12 @@ impl Backup {
 
         let genesis_file = work.join(GENESIS);
         Ok(Self {
-            registry,
+            registry_backup: registry,
             spec: listed.genesis(&genesis_file).with_context(name)?,
             url,
             genesis_file,
             blocks: BackupBlocks::Archive(listed.into()),
-            listed_at: Instant::now(),
+            contents_listed_at: Instant::now(),
         })
     }
 
@@ -294,9 +294,9 @@ impl Backup {
                 url,
                 spec: Arc::clone(&self.spec),
                 genesis_file: self.genesis_file.clone(),
-                registry: None,
+                registry_backup: None,
                 blocks: BackupBlocks::Archive(listed.into()),
-                listed_at: Instant::now(),
+                contents_listed_at: Instant::now(),
             })
         };
         match open() {
@@ -328,7 +328,7 @@ impl Backup {
 
     /// Returns the chain's settings, if the registry saved them with its backup.
     pub(super) fn settings(&self) -> Option<&SavedSettings> {
-        self.registry.as_ref()?.contents.settings.as_ref()
+        self.registry_backup.as_ref()?.contents.settings.as_ref()
     }
 
     pub(super) fn is_archive(&self) -> bool {
@@ -354,7 +354,7 @@ impl Backup {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.branches.clone(),
             BackupBlocks::Single { holdings, .. } => {
-                let position: &ChainEndSummary = &holdings.position;
+                let position: &ChainEndSummary = &holdings.chain_end;
                 vec![Branch {
                     id: position.timelines.current().into(),
                     end: position.height,
@@ -381,7 +381,7 @@ impl Backup {
     pub(super) fn highest_epoch(&self) -> Epoch {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.highest_epoch(),
-            BackupBlocks::Single { holdings, .. } => holdings.position.epoch,
+            BackupBlocks::Single { holdings, .. } => holdings.chain_end.epoch,
         }
     }
 
@@ -401,17 +401,17 @@ impl Backup {
                     output::note(&format!("warning: {error}"));
                 }
                 verified.map(|(route, end)| VerifiedBackupSpan {
-                    end,
-                    route: Some(route),
+                    chain_end: end,
+                    archive_snapshot_and_segments: Some(route),
                 })
             }
             BackupBlocks::Single { holdings, .. } => {
-                let position = &holdings.position;
+                let position = &holdings.chain_end;
                 let is_usable = position.height <= target
                     && timelines.includes_state_of(&position.timelines, position.height);
                 is_usable.then(|| VerifiedBackupSpan {
-                    end: position.clone(),
-                    route: None,
+                    chain_end: position.clone(),
+                    archive_snapshot_and_segments: None,
                 })
             }
         })
@@ -429,8 +429,8 @@ impl Backup {
                 timelines,
             )),
             BackupBlocks::Single { snapshot, holdings } => {
-                let held = BlockRanges::of(holdings.oldest_block, holdings.position.height);
-                let shared = shared_blocks(timelines, &holdings.position.timelines, &held);
+                let held = BlockRanges::of(holdings.oldest_block, holdings.chain_end.height);
+                let shared = shared_blocks(timelines, &holdings.chain_end.timelines, &held);
                 Box::new(SnapshotBlocks::new(
                     file_stream(snapshot.clone(), spec),
                     shared,
@@ -449,7 +449,7 @@ impl Backup {
 
     /// Imports the snapshot at which a span starts into a new chain.
     pub(super) fn load_base(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
-        match (&self.blocks, &span.route) {
+        match (&self.blocks, &span.archive_snapshot_and_segments) {
             (BackupBlocks::Archive(listed), Some(route)) => {
                 listed.archive.read_base(&route.base, |snapshot| {
                     chain.snapshots().import_state(snapshot)
@@ -465,7 +465,9 @@ impl Backup {
 
     /// Executes the blocks of a span on a chain that [`Self::load_base`] has prepared.
     pub(super) fn replay(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
-        let (BackupBlocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
+        let (BackupBlocks::Archive(listed), Some(route)) =
+            (&self.blocks, &span.archive_snapshot_and_segments)
+        else {
             return Ok(());
         };
         let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
@@ -480,10 +482,14 @@ impl Backup {
             return Ok(());
         };
         let ends = listed.branches.iter().map(|branch| (branch.id, branch.end));
-        let growing =
-            growing_timelines(&listed.archive, &self.spec, &ends.collect(), self.listed_at)
-                .await
-                .with_context(|| self.url.to_string())?;
+        let growing = growing_timelines(
+            &listed.archive,
+            &self.spec,
+            &ends.collect(),
+            self.contents_listed_at,
+        )
+        .await
+        .with_context(|| self.url.to_string())?;
         ensure!(
             growing.is_empty(),
             "{} still grows, so the old site runs, and a restore would fork its chain; stop that site first",

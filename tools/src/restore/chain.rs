@@ -40,7 +40,7 @@ impl ChainInputs {
     /// Locates the genesis and the disk that the plan takes the state from.
     pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Self> {
         let state_disk = match restore.plan.state_disk() {
-            Some(disk) if disk.is_in_site => {
+            Some(disk) if disk.belongs_to_restored_site => {
                 Some(restore.site.disk(&disk.label_or_path, restore.work_dir)?)
             }
             Some(disk) => Some(std::path::absolute(&disk.label_or_path)?),

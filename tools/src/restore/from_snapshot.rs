@@ -85,7 +85,9 @@ pub async fn run(
     };
     let target = RestoreTarget::EmptyHome(startup.clone().into());
     let PreparedRestore {
-        report, history, ..
+        report,
+        old_blocks_to_deliver: history,
+        ..
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
 
     if let Some(report) = report {

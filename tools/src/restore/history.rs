@@ -329,7 +329,7 @@ impl DeferredHistory {
     pub(super) fn open(self, restore: &PlannedRestore<'_>) -> DeferredHistoryDelivery {
         DeferredHistoryDelivery {
             sources: self.sources.open(restore),
-            deferred: self,
+            deferred_history: self,
             volume_copies_temp_dir: None,
         }
     }
@@ -338,7 +338,7 @@ impl DeferredHistory {
 /// Deferred history with its sources open, which this command serves once the chain runs.
 pub(super) struct DeferredHistoryDelivery {
     sources: JoinedHistory,
-    deferred: DeferredHistory,
+    deferred_history: DeferredHistory,
     /// Keeps the temporary copies of Docker volumes from being deleted while they are served.
     volume_copies_temp_dir: Option<TempDir>,
 }
@@ -347,7 +347,7 @@ impl DeferredHistoryDelivery {
     /// Takes over the directory for temporary files. The directory is deleted at once, unless a
     /// source is inside it, as the copy of a Docker volume is.
     pub(super) fn with_work_directory(mut self, work: TempDir) -> Self {
-        let paths = self.deferred.sources.paths();
+        let paths = self.deferred_history.sources.paths();
         let contains_source = paths.iter().any(|path| path.starts_with(work.path()));
         self.volume_copies_temp_dir = contains_source.then_some(work);
         self
@@ -378,7 +378,7 @@ impl DeferredHistoryDelivery {
     /// Does the work of [`Self::deliver`]. Fails if a promised block is still missing afterwards.
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
         let reader = HistoryReader::new(registry, None);
-        let promised = self.deferred.blocks_to_deliver_later;
+        let promised = self.deferred_history.blocks_to_deliver_later;
 
         let missing = reader.ask().await?.missing_blocks;
         let to_serve = missing.intersection(&self.sources.holds());
@@ -425,7 +425,7 @@ async fn await_backfill(registry: &RegistryClient, floor: Height) -> anyhow::Res
         let remaining_blocks = status
             .nodes
             .values()
-            .filter_map(|node| match node.catching_up {
+            .filter_map(|node| match node.catch_up_progress {
                 Some(CatchUpProgress::History {
                     oldest_block: oldest,
                     ..

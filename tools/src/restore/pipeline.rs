@@ -62,9 +62,9 @@ pub(super) struct PreparedRestore {
     /// `None` if the command made no plan, because it only finished an interrupted restart.
     pub(super) report: Option<RestoreReport>,
     /// What the registry must be asked for once it runs.
-    pub(super) decision: Option<RecoveryDecision>,
+    pub(super) recovery_to_request: Option<RecoveryDecision>,
     /// The older blocks to deliver once the chain runs.
-    pub(super) history: Option<DeferredHistoryDelivery>,
+    pub(super) old_blocks_to_deliver: Option<DeferredHistoryDelivery>,
 }
 
 impl From<RestoreReport> for PreparedRestore {
@@ -166,7 +166,7 @@ impl PlannedRestore<'_> {
                 .disks
                 .iter()
                 .chain(&self.survey.forked_disks)
-                .any(|disk| disk.is_in_site && disk.state.identity.public_key == key)
+                .any(|disk| disk.belongs_to_restored_site && disk.state.identity.public_key == key)
         };
         let nodes = self
             .survey
@@ -533,7 +533,7 @@ pub(super) async fn run(
     let history = target.starts_chain().then(|| deferred.open(&restore));
     Ok(PreparedRestore {
         report: Some(report),
-        decision,
-        history: history.map(|history| history.with_work_directory(work_dir)),
+        recovery_to_request: decision,
+        old_blocks_to_deliver: history.map(|history| history.with_work_directory(work_dir)),
     })
 }

@@ -45,7 +45,7 @@ pub(super) struct SurvivingDisk {
     /// The node's label in the site, or the path that `--disk` named.
     pub(super) label_or_path: String,
     /// Whether the disk belongs to the site, which can then start its node.
-    pub(super) is_in_site: bool,
+    pub(super) belongs_to_restored_site: bool,
     /// Why the node is no survivor although it would start. Set by [`detect_flaws`].
     pub(super) flaw: Option<DiskFlaw>,
     pub(super) state: DiskState,
@@ -53,7 +53,7 @@ pub(super) struct SurvivingDisk {
 
 impl SurvivingDisk {
     pub(super) fn position(&self) -> &ChainEndSummary {
-        &self.state.holdings.position
+        &self.state.held_blocks.chain_end
     }
 
     /// Returns whether the node can vote in the epoch of `position`: its key holds a seat on this
@@ -64,7 +64,7 @@ impl SurvivingDisk {
             volume_id,
             ..
         } = self.state.identity;
-        self.state.has_votes
+        self.state.considers_itself_fit_to_vote
             && position
                 .validators
                 .iter()
@@ -73,7 +73,7 @@ impl SurvivingDisk {
 
     /// Returns whether the site can start the node as a validator in the epoch of `position`.
     pub(super) fn is_site_validator_at(&self, position: &ChainEndSummary) -> bool {
-        self.is_in_site && self.can_vote_at(position)
+        self.belongs_to_restored_site && self.can_vote_at(position)
     }
 }
 
@@ -94,12 +94,14 @@ pub(super) fn detect_flaws(
     best: &ChainEndSummary,
     certificate: Option<&CommitCertificate>,
 ) {
-    let logs = disks.iter().filter_map(|disk| disk.state.log.as_ref());
+    let logs = disks
+        .iter()
+        .filter_map(|disk| disk.state.consensus_log.as_ref());
     let certified_precommits = certificate
         .into_iter()
         .flat_map(CommitCertificate::precommits);
     let known_votes: Vec<SignedVote> = logs
-        .flat_map(|log| log.seen.clone())
+        .flat_map(|log| log.last_votes_of_validators.clone())
         .chain(certified_precommits)
         .collect();
     let all_validators_survive = survivors(disks, best).len() == best.validators.len();
@@ -107,20 +109,23 @@ pub(super) fn detect_flaws(
     for disk in disks {
         // The consensus log of a running node is not available here. Such a node has already
         // checked its log against the votes that its peers have seen.
-        let Some(log) = &disk.state.log else { continue };
+        let Some(log) = &disk.state.consensus_log else {
+            continue;
+        };
 
         let log_end = OwnVoteLogRange {
-            complete_from: (disk.position().height.next(), disk.position().epoch),
-            highest_own_vote: log.own,
+            must_hold_votes_from: (disk.position().height.next(), disk.position().epoch),
+            highest_own_vote: log.last_own_vote,
         };
         let lacks_own_vote = known_votes.iter().any(|signed| {
             signed.vote.validator == disk.state.identity.public_key && log_end.lacks(signed)
         });
-        let lost_irreplaceable_block = log.reached > best.height.max(disk.position().height);
+        let lost_irreplaceable_block =
+            log.highest_block_ever_held > best.height.max(disk.position().height);
         // A node whose consensus log has lost its tail asks every validator for the votes that it
         // may have forgotten. It does not vote until all have answered, which a lost one never
         // will.
-        let awaits_lost_validator = log.is_short && !all_validators_survive;
+        let awaits_lost_validator = log.has_lost_tail && !all_validators_survive;
 
         if lacks_own_vote {
             disk.flaw = Some(DiskFlaw::OldCopy);
@@ -145,8 +150,8 @@ pub(super) fn find_repairable_disk<'a>(
         .max()?;
 
     disks.iter().filter(is_site_validator).find(|disk| {
-        let log = disk.state.log.as_ref();
-        let had_later_blocks = log.is_some_and(|log| log.reached > best.height);
+        let log = disk.state.consensus_log.as_ref();
+        let had_later_blocks = log.is_some_and(|log| log.highest_block_ever_held > best.height);
         had_later_blocks && disk.position().height < highest_head
     })
 }
@@ -155,7 +160,7 @@ pub(super) fn find_repairable_disk<'a>(
 /// first, because a node on an abandoned timeline may have the higher head.
 pub(super) fn rank(position: &ChainEndSummary) -> (Epoch, Height, Epoch) {
     (
-        position.timelines.current().epoch,
+        position.timelines.current().first_epoch,
         position.height,
         position.epoch,
     )
@@ -202,7 +207,9 @@ pub(super) fn choose(
     // formed a quorum with other validators that are behind, they would commit a second block at a
     // height that is already final.
     let has_voting_old_copy = disks.iter().any(|disk| {
-        disk.is_in_site && disk.state.has_votes && disk.flaw == Some(DiskFlaw::OldCopy)
+        disk.belongs_to_restored_site
+            && disk.state.considers_itself_fit_to_vote
+            && disk.flaw == Some(DiskFlaw::OldCopy)
     });
     let is_lagging_validator = |disk: &&SurvivingDisk| {
         disk.is_site_validator_at(disk.position()) && disk.position().height < final_height

@@ -39,7 +39,7 @@ pub(super) struct RestorePlan {
     /// For `--unpack`: why the chain cannot restart from the files, which are then only an export.
     pub(super) restart_refusal: Option<RestartRefusal>,
     /// The restart that an earlier run of this command has made, and that this run only finishes.
-    pub(super) earlier_restart: Option<EarlierChainRestart>,
+    pub(super) restart_to_finish: Option<EarlierChainRestart>,
 }
 
 impl RestorePlan {
@@ -50,7 +50,7 @@ impl RestorePlan {
             state_source: None,
             new_epoch: None,
             restart_refusal: None,
-            earlier_restart: None,
+            restart_to_finish: None,
         }
     }
 
@@ -71,7 +71,7 @@ pub(super) enum RestartStateSource {
 
 /// The flags that choose a block or force a restart.
 #[derive(Clone, Copy, Default)]
-struct RestartFlags {
+struct ChainRestartFlags {
     timeline: Option<TimelineSelector>,
     height: Option<Height>,
     /// `--no-start`: the validators are for other machines, so they must be new.
@@ -80,7 +80,7 @@ struct RestartFlags {
     only_writes_files: bool,
 }
 
-impl RestartFlags {
+impl ChainRestartFlags {
     fn chooses_block(&self) -> bool {
         self.timeline.is_some() || self.height.is_some()
     }
@@ -92,7 +92,7 @@ impl RestartFlags {
 
 /// Makes the plan, and verifies the part of the backup that the plan needs.
 pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Result<RestorePlan> {
-    let flags = RestartFlags {
+    let flags = ChainRestartFlags {
         timeline: args.timeline,
         height: args.height.map(Height),
         needs_new_validators: args.no_start,
@@ -118,9 +118,9 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
             let newest = newest_in_site(survey).context("the site has no disk")?;
             RestorePlan::new(RestoreProcedure::Start, newest.clone())
         } else {
-            plan_new_restore(survey, RestartFlags::default(), &default_candidates)?
+            plan_new_restore(survey, ChainRestartFlags::default(), &default_candidates)?
         };
-        plan.earlier_restart = Some(restart);
+        plan.restart_to_finish = Some(restart);
         return Ok(plan);
     }
 
@@ -136,7 +136,10 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
 
 /// Returns the newest position among the site's own disks.
 fn newest_in_site(survey: &RestoreSurvey) -> Option<&ChainEndSummary> {
-    let in_site = survey.disks.iter().filter(|disk| disk.is_in_site);
+    let in_site = survey
+        .disks
+        .iter()
+        .filter(|disk| disk.belongs_to_restored_site);
     in_site
         .map(SurvivingDisk::position)
         .max_by_key(|copy| rank(copy))
@@ -145,7 +148,7 @@ fn newest_in_site(survey: &RestoreSurvey) -> Option<&ChainEndSummary> {
 /// Returns the block from which the flags ask to restart. `site_copy` is the site's newest disk.
 fn requested_base(
     survey: &RestoreSurvey,
-    flags: RestartFlags,
+    flags: ChainRestartFlags,
     candidates: &CandidateTimelines,
     site_copy: Option<&ChainEndSummary>,
 ) -> anyhow::Result<RequestedRestartBlock> {
@@ -188,7 +191,7 @@ fn requested_base(
 /// its blocks without the operator's consent.
 fn repeated_restart(
     survey: &RestoreSurvey,
-    flags: RestartFlags,
+    flags: ChainRestartFlags,
     candidates: &CandidateTimelines,
     latest: Option<&ChainEndSummary>,
 ) -> anyhow::Result<Option<EarlierChainRestart>> {
@@ -234,7 +237,7 @@ fn repeated_restart(
 /// The timelines that a plan can continue.
 struct CandidateTimelines {
     /// The timelines in the backup.
-    backup_branches: Vec<Branch>,
+    timelines_in_backup: Vec<Branch>,
     /// The last readable block of each of those timelines, and of each disk.
     last_readable_blocks: Vec<ChainEndSummary>,
 }
@@ -258,7 +261,10 @@ impl CandidateTimelines {
 
         let is_disowned =
             |copy: &ChainEndSummary| disowned.iter().any(|branch| branch.id == timeline_of(copy));
-        let superseded = survey.superseded_disks.iter().map(SurvivingDisk::position);
+        let superseded = survey
+            .disks_from_earlier_restores
+            .iter()
+            .map(SurvivingDisk::position);
         let copies = branches
             .iter()
             .filter_map(|branch| branch.newest.as_ref())
@@ -267,7 +273,7 @@ impl CandidateTimelines {
             .cloned()
             .collect();
         Self {
-            backup_branches: branches,
+            timelines_in_backup: branches,
             last_readable_blocks: copies,
         }
     }
@@ -321,12 +327,12 @@ impl CandidateTimelines {
                 // The backup may have a later timeline of which no block can be read. Falling back
                 // to an earlier one would undo a restore without the operator's consent.
                 let highest_archived = self
-                    .backup_branches
+                    .timelines_in_backup
                     .iter()
                     .map(|branch| branch.id.epoch)
                     .max();
                 if let Some(number) = highest_archived
-                    && number > latest.timelines.current().epoch
+                    && number > latest.timelines.current().first_epoch
                 {
                     bail!(unreadable_message(&number));
                 }
@@ -338,7 +344,10 @@ impl CandidateTimelines {
             .copies_on(id)
             .max_by_key(|copy| rank(copy))
             .expect("the timeline is that of a copy");
-        let archived = self.backup_branches.iter().filter(|branch| branch.id == id);
+        let archived = self
+            .timelines_in_backup
+            .iter()
+            .filter(|branch| branch.id == id);
         Ok(ChosenTimeline {
             last_final_height: archived.fold(best.height, |last, branch| last.max(branch.end)),
             best_readable_head: best.clone(),
@@ -394,7 +403,7 @@ impl CandidateTimelines {
 /// Plans a command that does not repeat an earlier one.
 fn plan_new_restore(
     survey: &mut RestoreSurvey,
-    flags: RestartFlags,
+    flags: ChainRestartFlags,
     candidates: &CandidateTimelines,
 ) -> anyhow::Result<RestorePlan> {
     // Choose the timeline provisionally, to find the disks that have forked from its archive.
@@ -404,7 +413,7 @@ fn plan_new_restore(
             .best_readable_head,
     );
     let archived = candidates
-        .backup_branches
+        .timelines_in_backup
         .iter()
         .find(|branch| branch.id == id);
     let archived_end = archived.and_then(|branch| branch.newest.as_ref());
@@ -466,7 +475,7 @@ fn plan_new_restore(
 fn choose_procedure(
     survey: &mut RestoreSurvey,
     chosen: &ChosenTimeline,
-    flags: RestartFlags,
+    flags: ChainRestartFlags,
 ) -> anyhow::Result<RestoreProcedure> {
     let best = &chosen.best_readable_head;
     let certificate = survey.highest_certificate(best).cloned();
@@ -487,7 +496,7 @@ fn choose_procedure(
     // validators, and would never start a recovery.
     let has_outdated_registry = survey
         .own_store()
-        .is_some_and(|stored| !knows_timeline(stored, best.timelines.current().epoch));
+        .is_some_and(|stored| !knows_timeline(stored, best.timelines.current().first_epoch));
     let has_forked_validator = survey
         .forked_disks
         .iter()
@@ -526,7 +535,7 @@ fn choose_procedure(
 fn check_not_restarted(
     survey: &RestoreSurvey,
     base: &ChainEndSummary,
-    flags: RestartFlags,
+    flags: ChainRestartFlags,
 ) -> anyhow::Result<()> {
     let earlier = survey
         .own_store()
@@ -565,7 +574,10 @@ fn restart_from(
 
     // Prefer a disk that ends at the target: it has the state already, whereas an archive's blocks
     // must be executed first.
-    let disks = survey.disks.iter().chain(&survey.superseded_disks);
+    let disks = survey
+        .disks
+        .iter()
+        .chain(&survey.disks_from_earlier_restores);
     let ends_on_chain = |disk: &&SurvivingDisk| {
         let last_shared = timelines.last_shared_height(&disk.position().timelines);
         last_shared.is_none_or(|last_shared| disk.position().height <= last_shared)
@@ -583,7 +595,7 @@ fn restart_from(
             (
                 is_of_other_restart,
                 Reverse(disk.position().epoch),
-                disk.state.holdings.oldest_block,
+                disk.state.held_blocks.oldest_block,
             )
         });
     if let Some(&disk) = disk_at_target {
@@ -600,12 +612,12 @@ fn restart_from(
         .as_mut()
         .context("--height needs a backup as SOURCE, unless a disk ends at that block")?;
     match backup.verify_span(timelines, target)? {
-        Some(span) if span.end.height == target => Ok(restart_plan(
-            span.end.clone(),
+        Some(span) if span.chain_end.height == target => Ok(restart_plan(
+            span.chain_end.clone(),
             RestartStateSource::Backup(span.into()),
         )),
         nearest => {
-            let nearest_in_backup = nearest.map(|span| span.end.height);
+            let nearest_in_backup = nearest.map(|span| span.chain_end.height);
             bail!(shortfall(nearest_disk.max(nearest_in_backup), target))
         }
     }

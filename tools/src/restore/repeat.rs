@@ -38,10 +38,10 @@ impl EarlierChainRestart {
         // the kind of its epoch record.
         let mut timelines = copy.timelines.0.iter();
         let timeline = timelines.rfind(|timeline| {
-            timeline.adopted_block_hash.is_none() && !is_forced_recovery(&timeline.epoch)
+            timeline.adopted_block_hash.is_none() && !is_forced_recovery(&timeline.first_epoch)
         })?;
         Some(Self {
-            created_timeline: timeline.epoch,
+            created_timeline: timeline.first_epoch,
             restarted_from_height: Height(timeline.first_height.0.saturating_sub(1)),
         })
     }
@@ -65,7 +65,7 @@ impl EarlierChainRestart {
         let parent = timelines
             .0
             .iter()
-            .rfind(|earlier| earlier.epoch < self.created_timeline);
+            .rfind(|earlier| earlier.first_epoch < self.created_timeline);
         parent.copied().unwrap_or(Timeline::ORIGINAL).into()
     }
 

@@ -24,7 +24,8 @@ pub(super) struct RestoreReport {
     #[serde(rename = "found")]
     surviving_chain_copies: Vec<SurvivingChainCopy>,
     /// Whether the site has a registry, original or restored.
-    has_registry: bool,
+    #[serde(rename = "has_registry")]
+    site_has_registry: bool,
     procedure: RestoreProcedure,
     /// The last block that the plan is sure to keep.
     #[serde(flatten)]
@@ -37,7 +38,8 @@ pub(super) struct RestoreReport {
     #[serde(rename = "oldest_block")]
     oldest_restored_height: Option<Height>,
     /// For a restart: the new epoch.
-    epoch: Option<Epoch>,
+    #[serde(rename = "epoch")]
+    new_epoch_after_restart: Option<Epoch>,
     offline_keys: Option<OfflineKeys>,
     /// The files that the holders of offline keys must approve, if nothing else is missing.
     #[serde(rename = "to_approve", skip_serializing_if = "Option::is_none")]
@@ -46,21 +48,22 @@ pub(super) struct RestoreReport {
     #[serde(rename = "needs")]
     pub(super) required_consent_flags: Vec<&'static str>,
     /// Whether the plan was carried out.
-    pub(super) restored: bool,
+    #[serde(rename = "restored")]
+    pub(super) was_restore_carried_out: bool,
     /// The time of the plan's last block, in Unix seconds.
     #[serde(skip)]
     last_block_unix_s: u64,
     #[serde(skip)]
-    origin: Origin,
+    genesis_height: Origin,
     /// The highest block for which a registry's store has a commit certificate.
     #[serde(skip)]
     highest_certified_height: Option<Height>,
     /// Blocks that survive below a gap, and so cannot be restored.
     #[serde(skip)]
-    blocks_below_gap: BlockRanges,
+    unrestorable_blocks_below_gap: BlockRanges,
     /// Blocks that an archive has lost, and that no other source has.
     #[serde(skip)]
-    lost_from_archive: BlockRanges,
+    blocks_lost_from_archive: BlockRanges,
     /// The restart of an earlier run, if this command only finishes it.
     #[serde(skip)]
     earlier_restart_to_finish: Option<EarlierChainRestart>,
@@ -96,7 +99,7 @@ struct HeadSummary {
 impl From<&ChainEndSummary> for HeadSummary {
     fn from(position: &ChainEndSummary) -> Self {
         Self {
-            timeline: position.timelines.current().epoch,
+            timeline: position.timelines.current().first_epoch,
             height: position.height,
             block_time: block_time(position.timestamp),
         }
@@ -124,7 +127,7 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
     for disk in &survey.forked_disks {
         copies.push(of_disk(disk, FORKED_KIND));
     }
-    for disk in &survey.superseded_disks {
+    for disk in &survey.disks_from_earlier_restores {
         copies.push(of_disk(disk, "superseded"));
     }
 
@@ -164,25 +167,25 @@ impl RestoreReport {
 
         Self {
             surviving_chain_copies: surviving_copies(survey, plan),
-            has_registry: survey.registry_dir.is_some(),
+            site_has_registry: survey.registry_dir.is_some(),
             procedure: plan.procedure,
             last_kept_block: (&plan.last_kept_block).into(),
             last_kept_block_hash: plan.last_kept_block.hash,
             genesis_hash: plan.last_kept_block.genesis_hash,
             oldest_restored_height: is_restart.then(|| history.oldest_block()),
-            blocks_below_gap: history.blocks_below_gap(),
-            lost_from_archive: history.lost_from_archive(),
-            earlier_restart_to_finish: plan.earlier_restart,
-            epoch: plan.new_epoch,
+            unrestorable_blocks_below_gap: history.blocks_below_gap(),
+            blocks_lost_from_archive: history.lost_from_archive(),
+            earlier_restart_to_finish: plan.restart_to_finish,
+            new_epoch_after_restart: plan.new_epoch,
             offline_keys,
             restart_awaiting_approval: None,
             required_consent_flags: consent_flags,
-            restored: false,
+            was_restore_carried_out: false,
             highest_certified_height: survey
                 .highest_certificate(&plan.last_kept_block)
                 .map(|certificate| certificate.height),
             last_block_unix_s: plan.last_kept_block.timestamp,
-            origin: survey.origin(),
+            genesis_height: survey.origin(),
         }
     }
 
@@ -217,7 +220,7 @@ impl RestoreReport {
         format!(
             "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
             self.last_kept_block.height,
-            self.epoch.unwrap_or_default()
+            self.new_epoch_after_restart.unwrap_or_default()
         )
     }
 
@@ -265,18 +268,18 @@ impl RestoreReport {
     /// Describes which old blocks a restart lacks. Returns `None` if its history is complete.
     fn describe_incomplete_history(&self) -> Option<String> {
         let oldest = self.oldest_restored_height?;
-        if self.origin.is_history_complete(oldest) {
+        if self.genesis_height.is_history_complete(oldest) {
             return None;
         }
 
         let mut history = format!("starts at block {oldest}; the state is complete");
-        if !self.lost_from_archive.is_empty() {
-            history += &format!(". The archive has lost {}", self.lost_from_archive);
+        if !self.blocks_lost_from_archive.is_empty() {
+            history += &format!(". The archive has lost {}", self.blocks_lost_from_archive);
         }
-        if !self.blocks_below_gap.is_empty() {
+        if !self.unrestorable_blocks_below_gap.is_empty() {
             history += &format!(
                 ". Keep the disks and backups: they have {}, which can return only with all blocks above",
-                self.blocks_below_gap
+                self.unrestorable_blocks_below_gap
             );
         }
         Some(history)
@@ -311,7 +314,7 @@ impl RestoreReport {
 
     /// Returns the lines that describe the plan, each as a label and a text.
     fn plan_lines(&self) -> Vec<(&'static str, String)> {
-        let registry = if self.has_registry {
+        let registry = if self.site_has_registry {
             "found"
         } else {
             "not found"
@@ -354,7 +357,7 @@ impl RestoreReport {
             );
             lines.push(("Repeated", text));
         }
-        if let Some(epoch) = self.epoch {
+        if let Some(epoch) = self.new_epoch_after_restart {
             lines.push(("New epoch", epoch.to_string()));
         }
         if !self.required_consent_flags.is_empty() {

@@ -114,8 +114,8 @@ fn appointment_of(
         })
     };
     let is_current = |appointment: &Appointment| {
-        appointment.key == key
-            && appointment.generation >= restore.plan.last_kept_block.authority_generation
+        appointment.authority_key == key
+            && appointment.authority_generation >= restore.plan.last_kept_block.authority_generation
     };
 
     let in_registry = read_from(survey.registry_dir.as_deref())?;
@@ -132,7 +132,7 @@ fn appointment_of(
         .chain(on_disks)
         .map(|boxed| *boxed)
         .filter(is_current)
-        .max_by_key(|appointment| appointment.generation);
+        .max_by_key(|appointment| appointment.authority_generation);
     if newest.is_some() {
         return Ok(newest);
     }
@@ -242,7 +242,7 @@ fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
 
     let accepted_before = survey
         .store_to_keep(&restore.plan.last_kept_block)
-        .map(|stored| stored.accepted_loss.blocks.clone())
+        .map(|stored| stored.accepted_block_loss.blocks.clone())
         .unwrap_or_default();
     let still_lost =
         blocks_below(restore.history_sources.oldest_block()).intersection(&accepted_before);
@@ -250,8 +250,11 @@ fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
     // If the registry and a node's disk survive here, the chain may have been missing old blocks
     // already, without any operator accepting that. Mark no further blocks as accepted losses, so
     // that the new registry still reports them as missing.
-    let site_survives =
-        survey.own_store().is_some() && survey.disks.iter().any(|disk| disk.is_in_site);
+    let site_survives = survey.own_store().is_some()
+        && survey
+            .disks
+            .iter()
+            .any(|disk| disk.belongs_to_restored_site);
     if site_survives {
         return still_lost;
     }

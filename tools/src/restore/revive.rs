@@ -54,12 +54,12 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
 
     let has_offline_keys = backup.spec.authorities.offline_keys.is_some();
     if has_offline_keys && let Some(key) = saved.store.authority {
-        // The offline keys must appoint the registry's key anew, with a higher generation than that
+        // The offline keys must appoint the registry's key again, with a higher generation than that
         // of any appointment in the chain or the backup.
         let saved_generation = saved
             .appointment
             .as_ref()
-            .map_or(0, |known| known.generation);
+            .map_or(0, |known| known.authority_generation);
         let generation = restore
             .plan
             .last_kept_block
@@ -117,7 +117,7 @@ pub(super) fn stage_registry(
         .as_ref()
         .context("there is no backup")?;
     let registry = backup
-        .registry
+        .registry_backup
         .as_ref()
         .context("a snapshot has no registry")?;
     let saved = &registry.contents;
@@ -221,7 +221,7 @@ impl RecoveryDecision {
             needs_take_over(status)
         };
         is_ready.then(|| RecoverRequest {
-            epoch: recovery.map_or(status.epoch, |recovery| recovery.epoch),
+            epoch_in_force: recovery.map_or(status.epoch, |recovery| recovery.epoch_without_quorum),
             accept_data_loss: self.accepts_block_loss,
             take_over: !self.accepts_block_loss,
             approvals: self.offline_key_approvals.clone(),

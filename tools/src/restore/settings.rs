@@ -151,10 +151,10 @@ pub(super) fn apply(
     }
 
     ensure!(
-        draft.settings_missing_files.is_empty(),
+        draft.settings_with_missing_files.is_empty(),
         Usage(format!(
             "the backup could not read these files of the chain:\n  {}\nSet each to a file, as a variable or with --config, and repeat this command",
-            draft.settings_missing_files.join("\n  ")
+            draft.settings_with_missing_files.join("\n  ")
         ))
     );
     if !uses_backup {
@@ -219,7 +219,7 @@ pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<(
         }
     }
 
-    for missing in &draft.settings_missing_files {
+    for missing in &draft.settings_with_missing_files {
         output::note(&format!(
             "warning: the backup could not read {missing}; supply the file that {FILE} names for it"
         ));
@@ -369,7 +369,7 @@ struct SettingsDraft {
     /// Contents by file name.
     companion_file_contents: BTreeMap<String, Zeroizing<Vec<u8>>>,
     /// The settings whose files the backup lacks, one line each.
-    settings_missing_files: Vec<String>,
+    settings_with_missing_files: Vec<String>,
 }
 
 impl SettingsDraft {
@@ -398,7 +398,7 @@ impl SettingsDraft {
             self.companion_file_contents
                 .insert(name.clone(), Zeroizing::new(content));
         } else {
-            self.settings_missing_files.push(format!(
+            self.settings_with_missing_files.push(format!(
                 "[{}] {}={}",
                 setting.role, setting.name, setting.value
             ));

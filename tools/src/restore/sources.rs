@@ -41,7 +41,7 @@ pub(super) enum HistorySourceLocation {
 
 impl HistorySourceLocation {
     fn of_disk(disk: &SurvivingDisk) -> Self {
-        if disk.is_in_site {
+        if disk.belongs_to_restored_site {
             Self::SiteDisk {
                 label: disk.label_or_path.clone(),
             }
@@ -66,7 +66,7 @@ pub(super) struct HistorySources {
     /// The sources, the most trusted first.
     pub(super) sources: Vec<HistorySource>,
     /// Blocks that an archive should have, but whose packs are gone.
-    blocks_of_lost_packs: BlockRanges,
+    blocks_in_missing_archive_packs: BlockRanges,
     /// The timelines that lead to the plan's last block.
     timelines: TimelineAncestry,
     /// The chain's first block.
@@ -80,7 +80,7 @@ impl HistorySources {
     pub(super) fn of(survey: &RestoreSurvey, plan: &RestorePlan) -> Self {
         let mut history = Self {
             sources: Vec::new(),
-            blocks_of_lost_packs: BlockRanges::default(),
+            blocks_in_missing_archive_packs: BlockRanges::default(),
             timelines: plan.last_kept_block.timelines.clone(),
             first_height: survey.origin().first_block(),
             last_height: plan.last_kept_block.height,
@@ -98,7 +98,11 @@ impl HistorySources {
         if let Some(archive) = &survey.destination_archive {
             history.add_backup(archive, HistorySourceLocation::DestinationArchive);
         }
-        for disk in survey.disks.iter().chain(&survey.superseded_disks) {
+        for disk in survey
+            .disks
+            .iter()
+            .chain(&survey.disks_from_earlier_restores)
+        {
             if state_disk.is_none_or(|state_disk| state_disk.label_or_path != disk.label_or_path) {
                 history.add_disk(disk);
             }
@@ -149,7 +153,7 @@ impl HistorySources {
     }
 
     fn shared_with_disk(&self, disk: &SurvivingDisk) -> BlockRanges {
-        self.shared_with(disk.state.holdings.oldest_block, disk.position())
+        self.shared_with(disk.state.held_blocks.oldest_block, disk.position())
     }
 
     fn add_disk(&mut self, disk: &SurvivingDisk) {
@@ -168,8 +172,8 @@ impl HistorySources {
             None => archive_location,
         };
         self.add(location, &backup.history(&self.timelines).holds());
-        self.blocks_of_lost_packs = self
-            .blocks_of_lost_packs
+        self.blocks_in_missing_archive_packs = self
+            .blocks_in_missing_archive_packs
             .union(&backup.lost_packs(&self.timelines));
     }
 
@@ -202,7 +206,7 @@ impl HistorySources {
             Some(blocks) => blocks,
             None => {
                 let holdings = snapshot_holdings(path, &spec)?;
-                self.shared_with(holdings.oldest_block, &holdings.position)
+                self.shared_with(holdings.oldest_block, &holdings.chain_end)
             }
         };
         self.add(
@@ -228,7 +232,7 @@ impl HistorySources {
     pub(super) fn lost_from_archive(&self) -> BlockRanges {
         let planned = BlockRanges::of(self.first_height, self.last_height);
         self.copies()
-            .missing(&self.blocks_of_lost_packs.intersection(&planned))
+            .missing(&self.blocks_in_missing_archive_packs.intersection(&planned))
     }
 
     /// Returns the lowest block that any source has, or should have. Blocks below it do not count

@@ -43,7 +43,7 @@ pub(super) struct RestoreSurvey {
     /// The site's disks, and those of `--disk`.
     pub(super) disks: Vec<SurvivingDisk>,
     /// Disks that earlier restores of this site have replaced or read.
-    pub(super) superseded_disks: Vec<SurvivingDisk>,
+    pub(super) disks_from_earlier_restores: Vec<SurvivingDisk>,
     /// Disks whose blocks contradict the archive. No plan continues from them.
     pub(super) forked_disks: Vec<SurvivingDisk>,
     /// The site's disks that cannot be read, each as "label: cause".
@@ -74,7 +74,7 @@ async fn read_site_store(
     // restored and is still waiting to take control of the nodes.
     let mut stored = load_copy(&client.read("/backup").await?, &work_dir.join("own-store"))?;
     if !needs_take_over(&client.status().await?) {
-        stored.ballot_state.provenance = Default::default();
+        stored.ballot_state.store_provenance = Default::default();
     }
     Ok(stored)
 }
@@ -91,7 +91,7 @@ async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<
 
     Ok(SurvivingDisk {
         label_or_path: path.display().to_string(),
-        is_in_site: false,
+        belongs_to_restored_site: false,
         flaw: None,
         state: disk::inspect(&path, &node_password(startup)).await?,
     })
@@ -146,7 +146,7 @@ impl RestoreSurvey {
             }
         }
         if let Some(backup) = backup {
-            if let Some(saved) = &backup.registry {
+            if let Some(saved) = &backup.registry_backup {
                 let stored = load_copy(&saved.contents.store, &work_dir.join("saved-store"))?;
                 survey.registry_stores.push(stored);
             }
@@ -161,7 +161,7 @@ impl RestoreSurvey {
             match state {
                 Ok(state) => survey.disks.push(SurvivingDisk {
                     label_or_path: name,
-                    is_in_site: true,
+                    belongs_to_restored_site: true,
                     flaw: None,
                     state,
                 }),
@@ -205,7 +205,11 @@ impl RestoreSurvey {
             .map(Path::to_owned)
             .collect();
         surveyed_paths.extend(self.other_snapshots.iter().cloned());
-        for disk in self.disks.iter().filter(|disk| !disk.is_in_site) {
+        for disk in self
+            .disks
+            .iter()
+            .filter(|disk| !disk.belongs_to_restored_site)
+        {
             surveyed_paths.push(std::path::absolute(&disk.label_or_path)?);
         }
 
@@ -224,7 +228,7 @@ impl RestoreSurvey {
                 // a different chain before.
                 Ok(disk)
                     if genesis.is_some_and(|genesis| genesis != disk.position().genesis_hash) => {}
-                Ok(disk) => self.superseded_disks.push(disk),
+                Ok(disk) => self.disks_from_earlier_restores.push(disk),
                 Err(error) => {
                     let cause = error_chain(error.as_ref());
                     output::note(&format!("warning: left out {}: {cause}", path.display()));
@@ -268,14 +272,17 @@ impl RestoreSurvey {
     /// Returns the chain's origin; 0 if no block survives.
     pub(super) fn origin(&self) -> Origin {
         let of_backup = self.backup.as_ref().map(|backup| backup.spec.origin());
-        let of_disk = self.all_disks().next().map(|disk| disk.state.origin);
+        let of_disk = self
+            .all_disks()
+            .next()
+            .map(|disk| disk.state.genesis_height);
         of_backup.or(of_disk).unwrap_or_default()
     }
 
     fn all_disks(&self) -> impl Iterator<Item = &SurvivingDisk> {
         self.disks
             .iter()
-            .chain(&self.superseded_disks)
+            .chain(&self.disks_from_earlier_restores)
             .chain(&self.forked_disks)
     }
 
@@ -310,13 +317,15 @@ impl RestoreSurvey {
         self.registry_stores
             .iter()
             .filter_map(|stored| stored.highest_certificate.as_ref())
-            .filter(|certified| certified.timeline_first_epoch == end.timelines.current().epoch)
+            .filter(|certified| {
+                certified.timeline_first_epoch == end.timelines.current().first_epoch
+            })
             .map(|certified| &certified.certificate)
             .max_by_key(|certificate| (certificate.epoch, certificate.height))
     }
 
     pub(super) fn registry_backup(&self) -> Option<&RegistryBackup> {
-        self.backup.as_ref()?.registry.as_ref()
+        self.backup.as_ref()?.registry_backup.as_ref()
     }
 
     /// Returns the store of the site's registry.
@@ -330,7 +339,7 @@ impl RestoreSurvey {
     pub(super) fn store_to_keep(&self, end: &ChainEndSummary) -> Option<&StoreContents> {
         // Prefer a database that knows the timeline being restored. The local registry's may date
         // from before the restore that started this timeline, and the backup's is then newer.
-        let timeline = end.timelines.current().epoch;
+        let timeline = end.timelines.current().first_epoch;
         let mut stores = self.registry_stores.iter();
         let current = stores.find(|stored| knows_timeline(stored, timeline));
         current.or(self.registry_stores.first())
@@ -340,7 +349,7 @@ impl RestoreSurvey {
     /// restored one that still awaits its takeover.
     pub(super) fn has_own_registry(&self) -> bool {
         self.own_store()
-            .is_some_and(|stored| !stored.ballot_state.provenance.is_unconfirmed())
+            .is_some_and(|stored| !stored.ballot_state.store_provenance.is_unconfirmed())
     }
 
     /// Moves the disks that have forked from the archive to `forked_disks`. `archived_end` is the
@@ -368,7 +377,12 @@ impl RestoreSurvey {
             })
         };
         let longer_disk_has_conflict = self.all_disks().any(|disk| {
-            is_longer(disk) && disk.state.log.as_ref().is_some_and(|log| log.has_conflict)
+            is_longer(disk)
+                && disk
+                    .state
+                    .consensus_log
+                    .as_ref()
+                    .is_some_and(|log| log.has_conflict)
         });
         let is_forked = |disk: &SurvivingDisk| {
             let position = disk.position();
@@ -401,9 +415,9 @@ impl RestoreSurvey {
 
         // Drop forked disks that an earlier restore has replaced or read. That restore has already
         // abandoned their branch, so the operator need not confirm it again.
-        for disk in std::mem::take(&mut self.superseded_disks) {
+        for disk in std::mem::take(&mut self.disks_from_earlier_restores) {
             if !is_forked(&disk)? {
-                self.superseded_disks.push(disk);
+                self.disks_from_earlier_restores.push(disk);
             }
         }
         Ok(())
@@ -423,5 +437,5 @@ impl RestoreSurvey {
 /// Returns whether a registry's store has reached a timeline. A store that predates the restore
 /// which started the timeline cannot learn who its validators are.
 pub(super) fn knows_timeline(stored: &StoreContents, timeline: Epoch) -> bool {
-    stored.epoch.in_force >= timeline || stored.epoch_records.contains_key(&timeline)
+    stored.epoch_state.in_force >= timeline || stored.epoch_records.contains_key(&timeline)
 }

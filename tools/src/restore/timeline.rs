@@ -76,7 +76,7 @@ mod tests {
 
     fn id(number: u64, record: u8) -> TimelineId {
         TimelineId::from(Timeline {
-            epoch: Epoch(number),
+            first_epoch: Epoch(number),
             first_record_hash: Hash([record; 32]),
             first_height: Height(1),
             adopted_block_hash: None,

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use axolotl_chain::HeldBlocks;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
-use axolotl_consensus::{LossEvidence, SignedVote, agent::Unfitness, highest_votes};
+use axolotl_consensus::{LossEvidence, SignedVote, agent::UnfitToVoteReason, highest_votes};
 use axolotl_files::At;
 use axolotl_large_genesis::staged::GENESIS_FILE;
 use axolotl_service::control_socket::{self, HOLDINGS};
@@ -20,15 +20,17 @@ use crate::keys::KeyPasswordArgs;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DiskState {
     pub(crate) identity: VolumeIdentity,
-    pub(crate) holdings: HeldBlocks,
-    #[serde(default, skip_serializing_if = "Origin::is_zero")]
-    pub(crate) origin: Origin,
+    #[serde(rename = "holdings")]
+    pub(crate) held_blocks: HeldBlocks,
+    #[serde(rename = "origin", default, skip_serializing_if = "Origin::is_zero")]
+    pub(crate) genesis_height: Origin,
     pub(crate) is_running: bool,
     /// Whether it would vote, by what it knows itself.
-    pub(crate) has_votes: bool,
+    #[serde(rename = "has_votes")]
+    pub(crate) considers_itself_fit_to_vote: bool,
     /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
-    #[serde(default)]
-    pub(crate) log: Option<LogState>,
+    #[serde(rename = "log", default)]
+    pub(crate) consensus_log: Option<ConsensusLogSummary>,
     #[serde(default)]
     pub(crate) offline_keys: Option<OfflineKeys>,
     /// Of a stopped node: that of the authority which signed its newest record.
@@ -38,18 +40,22 @@ pub(crate) struct DiskState {
 
 /// What a consensus log shows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LogState {
+pub(crate) struct ConsensusLogSummary {
     /// The highest block that the node once had.
-    pub(crate) reached: Height,
+    #[serde(rename = "reached")]
+    pub(crate) highest_block_ever_held: Height,
     /// Its last vote.
-    pub(crate) own: Option<SignedVote>,
+    #[serde(rename = "own")]
+    pub(crate) last_own_vote: Option<SignedVote>,
     /// Whether the log has lost its tail, so that the node votes only if every validator answers.
-    pub(crate) is_short: bool,
+    #[serde(rename = "is_short")]
+    pub(crate) has_lost_tail: bool,
     /// Whether the node has stopped because a proof contradicts its blocks.
     #[serde(default)]
     pub(crate) has_conflict: bool,
     /// The last votes of all validators.
-    pub(crate) seen: Vec<SignedVote>,
+    #[serde(rename = "seen")]
+    pub(crate) last_votes_of_validators: Vec<SignedVote>,
 }
 
 /// The answer of a running node.
@@ -80,11 +86,11 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         let genesis = GenesisOutline::read(&path.join(GENESIS_FILE))?;
         return Ok(DiskState {
             identity: DataDir::identity(path)?,
-            holdings,
-            origin: genesis.origin,
+            held_blocks: holdings,
+            genesis_height: genesis.origin,
             is_running: true,
-            has_votes: !is_unfit,
-            log: None,
+            considers_itself_fit_to_vote: !is_unfit,
+            consensus_log: None,
             offline_keys: genesis.offline_keys,
             appointment: None,
         });
@@ -97,7 +103,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
     } = StoppedNode::open(path, password)?;
     let (head, lost) = (
         chain.head(),
-        startup.amnesia.lost_votes.map(|lost| lost.evidence),
+        startup.log_losses.lost_votes.map(|lost| lost.evidence),
     );
     // A damaged record must not hide the disk's blocks; --appointment makes up for it.
     let last_change = chain
@@ -110,21 +116,24 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             volume_id: directory.volume_id(),
             public_key: directory.key().public(),
         },
-        holdings: HeldBlocks::of(&chain)?,
-        origin: chain.origin(),
+        held_blocks: HeldBlocks::of(&chain)?,
+        genesis_height: chain.origin(),
         is_running: false,
-        has_votes: previous.volume_unfitness.is_none()
+        considers_itself_fit_to_vote: previous.volume_unfit_reason.is_none()
             && lost <= Some(LossEvidence::ShortLog)
-            && startup.amnesia.lost_seal < Some(head.validators.epoch())
+            && startup.log_losses.lost_seal_epoch < Some(head.validators.epoch())
             && has_readable_records(&directory),
         offline_keys: chain.spec().authorities.offline_keys.clone(),
-        appointment: last_change.and_then(|change| change.signed.appointment),
-        log: Some(LogState {
-            reached: startup.highest_block_ever_held,
-            own: startup.log_end.highest_own_vote,
-            is_short: lost.is_some(),
-            has_conflict: matches!(previous.volume_unfitness, Some(Unfitness::Conflict { .. })),
-            seen: highest_votes(&previous.evidence.log_records)
+        appointment: last_change.and_then(|change| change.signed_record.appointment),
+        consensus_log: Some(ConsensusLogSummary {
+            highest_block_ever_held: startup.highest_block_ever_held,
+            last_own_vote: startup.logged_own_votes.highest_own_vote,
+            has_lost_tail: lost.is_some(),
+            has_conflict: matches!(
+                previous.volume_unfit_reason,
+                Some(UnfitToVoteReason::Conflict { .. })
+            ),
+            last_votes_of_validators: highest_votes(&previous.disk_state.log_records)
                 .into_values()
                 .chain(certified)
                 .filter(|vote| vote.verify(&chain.spec().chain))

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use axolotl_chain::{DumpContents, DumpProgress, Head, dump_state};
+use axolotl_chain::{DumpProgress, Head, StateDumpCounts, dump_state};
 use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
@@ -146,8 +146,8 @@ impl ProgressDisplay {
     }
 }
 
-fn print(args: &DumpArgs, head: &Head, contents: DumpContents) -> anyhow::Result<()> {
-    let DumpContents { accounts, slots } = contents;
+fn print(args: &DumpArgs, head: &Head, contents: StateDumpCounts) -> anyhow::Result<()> {
+    let StateDumpCounts { accounts, slots } = contents;
     if args.output.json {
         let bytes = fs::metadata(&args.file).at("look at", &args.file)?.len();
         return output::print_json(&json!({

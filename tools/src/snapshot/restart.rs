@@ -249,7 +249,7 @@ impl Restart {
         );
         check_succession(&chain.spec().chain, &head.validators, &record)?;
         // The registry learns from this form which one the chain has.
-        let form = SignatureForm::short_if(chain.params()?.newest().short_signatures);
+        let form = SignatureForm::short_if(chain.params()?.newest().authority_signs_short_form);
         let message = record.signable(&chain.spec().chain).bytes(form);
         let signature = match key {
             AuthorityKey::Here(key) => key.sign(&message),
@@ -270,11 +270,14 @@ fn endorsed_seat(
 ) -> anyhow::Result<OwnedSeat> {
     let mut own = endorsements
         .iter()
-        .filter(|endorsement| endorsement.node == member.public_key);
+        .filter(|endorsement| endorsement.node_key == member.public_key);
     let seat = own.find_map(|endorsement| {
         Some(OwnedSeat {
-            owner: ownership.owner_with_key(&endorsement.owner)?.name.clone(),
-            tenure: SeatEntitlement::Endorsed(endorsement.signature),
+            owner: ownership
+                .owner_with_key(&endorsement.owner_key)?
+                .name
+                .clone(),
+            entitlement: SeatEntitlement::Endorsed(endorsement.signature),
         })
     });
     seat.with_context(|| {

@@ -13,7 +13,7 @@ use axolotl_chain::{
 };
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{
-    BlockRanges, Height, NodeId, registry_api::HistoryOfferResponse, tokens::Token,
+    BlockRanges, Height, NodeId, registry_api::OldBlocksOfferResponse, tokens::Token,
 };
 use axolotl_files::At;
 use axolotl_service::http_client::Trust;
@@ -98,10 +98,10 @@ pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()
 
 async fn open(
     path: &Path,
-    work: &HistoryOfferResponse,
+    work: &OldBlocksOfferResponse,
     registry: &RegistryClient,
 ) -> anyhow::Result<Box<dyn StoredHistory>> {
-    let (path, origin) = (path.to_owned(), work.origin);
+    let (path, origin) = (path.to_owned(), work.genesis_height);
     if path.is_dir() {
         // Hashes prove the blocks in any case, so a damaged file of the genesis is no obstacle.
         let found = DataDir::genesis_hash_in(&path).ok().flatten();

@@ -3,7 +3,7 @@
 use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{CheckLevel, Notice, StatusResponse, ZoneLossEffect},
+    registry_api::{Notice, StatusCheckStrictness, StatusResponse, ZoneLossEffect},
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
 
@@ -13,7 +13,7 @@ use super::GatewayStatus;
 pub(super) fn faults(
     status: &StatusResponse,
     gateway: Option<&GatewayStatus>,
-    check: CheckLevel,
+    check: StatusCheckStrictness,
 ) -> Vec<Notice> {
     let mut found = conditions::of(status);
     if let Some(gateway) = gateway {
@@ -37,7 +37,7 @@ pub(super) fn faults(
 
 /// Returns what blocks healing, and what the loss of validators and of each zone would cause.
 pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
-    let blocked = status.readiness.healing_blocked_by.iter();
+    let blocked = status.healing_readiness.healing_blocked_by.iter();
     let mut lines: Vec<String> = blocked
         .map(|why| Colour::Red.paint(&format!("Healing is blocked: {why}"), colours))
         .collect();
@@ -45,17 +45,17 @@ pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
         return lines;
     }
     let (single, several): (Vec<_>, Vec<_>) = status
-        .readiness
+        .healing_readiness
         .loss_forecasts
         .iter()
         .partition(|one| one.assumed_lost_nodes.len() == 1);
     if let Some(worst) = single
         .iter()
-        .max_by_key(|one| (one.loss, one.operator_needed_reasons.len()))
+        .max_by_key(|one| (one.effect_of_loss, one.operator_needed_reasons.len()))
     {
         let is_any = single.iter().all(|one| {
-            (one.loss, one.operator_needed_reasons.len())
-                == (worst.loss, worst.operator_needed_reasons.len())
+            (one.effect_of_loss, one.operator_needed_reasons.len())
+                == (worst.effect_of_loss, worst.operator_needed_reasons.len())
         });
         let who = if is_any {
             "a validator".to_owned()
@@ -64,19 +64,23 @@ pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
         };
         lines.push(format!(
             "If {who} fails, {}",
-            outcome(worst.loss, &worst.operator_needed_reasons, colours)
+            outcome(
+                worst.effect_of_loss,
+                &worst.operator_needed_reasons,
+                colours
+            )
         ));
     }
     for one in several {
         lines.push(format!(
             "If {} validators fail, {}",
             one.assumed_lost_nodes.len(),
-            outcome(one.loss, &one.operator_needed_reasons, colours)
+            outcome(one.effect_of_loss, &one.operator_needed_reasons, colours)
         ));
     }
     for zone in status.zones.iter().flat_map(|zones| &zones.zones) {
         let name = zone.zone.as_ref().map_or("unknown", Zone::as_str);
-        let outcome = outcome(zone.loss, &zone.operator_needed_reasons, colours);
+        let outcome = outcome(zone.effect_of_loss, &zone.operator_needed_reasons, colours);
         lines.push(format!(
             "Zone {name}: {}; if it fails, {outcome}",
             names(&zone.validators)

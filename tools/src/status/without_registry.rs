@@ -34,7 +34,7 @@ pub(super) async fn explain(
     let Ok(Some(node)) = timeout(args.timeout, ask_gateway(target, args, sources)).await else {
         return with_full_disk(error, target);
     };
-    let error = match node.halted {
+    let error = match node.chain_halt {
         Some(halt) => {
             anyhow!("No new blocks: {halt}. If machines are off, switch them on.\n{error:#}")
         }

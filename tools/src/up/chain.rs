@@ -30,11 +30,15 @@ impl Chain {
     pub(super) fn print(&self, args: &Startup, place: &str) -> anyhow::Result<()> {
         let has_history = args.plan.text(Role::Gateway, "HISTORY_URL").is_some();
         // A restore takes settings from its backup too.
-        if self.is_news && !args.is_restore() && !has_history && !self.status.origin.is_zero() {
+        if self.is_news
+            && !args.is_restore()
+            && !has_history
+            && !self.status.genesis_height.is_zero()
+        {
             output::note(&format!(
                 "Note: without HISTORY_URL, blocks and receipts before block {} are not served. Put it in a file for --config, \
                  which later starts remember, and restart the chain (docs/migration.md).",
-                self.status.origin.height().0
+                self.status.genesis_height.height().0
             ));
         }
         match args.output.json {

@@ -165,7 +165,7 @@ async fn revive(
 ) {
     for node in status.nodes.values().filter(|_| !status.consensus_possible) {
         let is_stopped = node.role == NodeRole::Validator && node.state == NodeState::Stopped;
-        if is_stopped && node.managed && revived.insert(node.id.clone()) {
+        if is_stopped && node.is_managed_by_registry && revived.insert(node.id.clone()) {
             match local::command(registry, &format!("/nodes/{}/start", node.id)).await {
                 Ok(()) => args.note(&format!("Starting {}, which was stopped …", node.id)),
                 Err(error) => output::note(&format!("warning: starting {}: {error:#}", node.id)),
@@ -192,11 +192,11 @@ fn warn(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
 /// Waits briefly for the archiver's first block or failure, and prints a failure. The warnings of `shown` are already printed.
 pub(super) async fn await_archiver(registry: &RegistryClient, shown: &StatusResponse) {
     let failure = async {
-        let mut archive = shown.archive.clone()?;
-        while archive.height.is_none() && archive.failure.is_none() {
+        let mut archive = shown.backup_archive.clone()?;
+        while archive.newest_restorable_height.is_none() && archive.failure.is_none() {
             sleep(POLL).await;
             if let Ok(status) = registry.status().await {
-                archive = status.archive?;
+                archive = status.backup_archive?;
             }
         }
         archive.failure
@@ -246,7 +246,9 @@ fn timeout_text(
     lines.extend(status.map(|status| format!("  {}", progress(status))));
     lines.extend(problems.iter().map(|(_, text)| format!("  {text}")));
     let mut nodes = status.iter().flat_map(|status| status.nodes.values());
-    if let Some(failed) = nodes.find(|node| node.managed && node.state == NodeState::Failed) {
+    if let Some(failed) =
+        nodes.find(|node| node.is_managed_by_registry && node.state == NodeState::Failed)
+    {
         lines.push(log_tail(
             &home.join(&format!("nodes/{}/log/node.log", failed.id)),
             0,

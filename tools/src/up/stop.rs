@@ -133,7 +133,7 @@ async fn runs_shared_registry(home: &Home) -> bool {
             .await
     }
     .await;
-    !status.is_ok_and(|status| status.replicas.len() == 1)
+    !status.is_ok_and(|status| status.registry_replicas.len() == 1)
 }
 
 /// Whether a registry's store is in etcd. A single registry refuses to start beside this file.

@@ -1,12 +1,12 @@
 use super::*;
 use crate::{
-    Appointment, AuthorityMandate, OfflineKeys, ParamsChange, Round, VoteKind,
+    Appointment, LastObeyedAuthority, OfflineKeys, ParamsChange, Round, VoteKind,
     authority::MAX_GENERATION_STEP,
     legacy::decode_promises,
     membership::follow_owners,
     recovery::{
-        Ballot, DraftAcknowledgement, EpochHandover, RegistryPromises, RegistryStart,
-        SealStatement, StartId, StatedLock,
+        Ballot, DraftAcknowledgement, EpochHandover, PromisesToRegistry, RegistryStart,
+        SealStatement, SealStatementLock, StartId,
     },
     votes::{PolkaCertificate, Vote},
 };
@@ -25,8 +25,8 @@ fn charter(record: &mut EpochRecord) -> &mut OwnersCharter {
 
 fn appoint(under: &EpochRecord, generation: u64, owners: &[u8]) -> Appointment {
     let blank = Appointment {
-        generation,
-        key: key(APPOINTEE).public(),
+        authority_generation: generation,
+        authority_key: key(APPOINTEE).public(),
         approvals: Vec::new(),
     };
     Appointment {
@@ -50,7 +50,8 @@ fn rekeyed(old: &EpochRecord, owner: u8, signer: Option<&Appointment>) -> EpochR
 }
 
 #[test]
-fn appointing_an_authority_needs_owner_rules_on_chain_a_supermajority_and_no_big_jump_in_its_number() {
+fn appointing_an_authority_needs_owner_rules_on_chain_a_supermajority_and_no_big_jump_in_its_number()
+ {
     let old = chartered();
     assert!(holds(&old, &appoint(&old, 1, &[1, 2, 3])));
     assert!(!holds(&genesis(), &appoint(&old, 1, &[1, 2, 3, 4])));
@@ -115,7 +116,7 @@ fn an_authority_appointment_outlasts_new_validators_but_new_owners_only_if_recor
         ),
         None
     );
-    charter(&mut later).anchored_authority = None;
+    charter(&mut later).authority_recorded_on_chain = None;
     assert_eq!(judged(&anchored, &later, &[]), Err(OwnerFault::Charter));
 }
 
@@ -151,7 +152,7 @@ fn a_charter_change_needs_the_owners_approval_and_must_leave_a_valid_charter() {
     }
     let invalid: [fn(&mut EpochRecord); 3] = [
         |record| owned(record).charter = None,
-        |record| charter(record).owner_set_epoch = Epoch(1),
+        |record| charter(record).last_share_change_epoch = Epoch(1),
         |record| charter(record).barred_node_keys.push(key(1).public()),
     ];
     for edit in invalid {
@@ -178,18 +179,19 @@ fn a_node_accepts_new_owners_only_if_the_previous_owners_approved_them() {
 }
 
 #[test]
-fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decided_under_new_owners() {
+fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decided_under_new_owners()
+ {
     let (old, start) = (chartered(), |counter| RegistryStart {
         start_number: counter,
         id: StartId([1; 16]),
     });
     let appointment = appoint(&old, 1, &[1, 2, 3]);
-    let before = RegistryPromises::default()
+    let before = PromisesToRegistry::default()
         .accept_registry(&[start(1)], false)
         .unwrap();
     let bound = before
         .accept_registry_under_mandate(
-            AuthorityMandate::of(appointment.authority(), &set(&old)),
+            LastObeyedAuthority::of(appointment.authority(), &set(&old)),
             &[start(9)],
             true,
         )
@@ -201,7 +203,7 @@ fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decid
     assert_eq!(bound.still_binding(&changed, Some(Epoch(0))), bound);
     assert_eq!(
         bound.still_binding(&anchored, Some(Epoch(1))),
-        RegistryPromises {
+        PromisesToRegistry {
             provisional_appointment: None,
             ..bound
         }
@@ -217,7 +219,12 @@ fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decid
     );
     assert_eq!(
         borsh::to_vec(&before).unwrap(),
-        borsh::to_vec(&(before.accepted_start, 0_u64, before.promised_ballot)).unwrap()
+        borsh::to_vec(&(
+            before.accepted_registry_start,
+            0_u64,
+            before.promised_ballot
+        ))
+        .unwrap()
     );
 }
 
@@ -237,7 +244,7 @@ fn the_byzantine_fault_model_is_allowed_only_with_the_byzantine_quorum_rule() {
 fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validator_confirms_them() {
     let (old, block) = (chartered(), Hash([5; 32]));
     let ballot = Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 1,
             id: StartId([1; 16]),
         },
@@ -251,7 +258,7 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
             height,
             round,
             kind: VoteKind::Prevote,
-            block: Some(block),
+            block_hash: Some(block),
             validator,
         };
         (validator, key(node).sign(&vote.sign_bytes(&CHAIN)))
@@ -260,7 +267,7 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
         epoch,
         height,
         round,
-        block,
+        block_hash: block,
         signatures: (1..=4).map(prevote).collect(),
     };
     let statement = SealStatement {
@@ -268,13 +275,13 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
         volume: member(1).volume_id,
         sealed_epoch: Epoch(1),
         ballot,
-        head: Height(0),
+        head_height: Height(0),
         head_hash: CHAIN.genesis_hash,
-        certificate: None,
-        governing_epoch: epoch,
-        lock: Some(StatedLock {
+        head_certificate: None,
+        epoch_of_next_block: epoch,
+        lock: Some(SealStatementLock {
             proof_of_lock: proof,
-            carried_record_epoch: Some(Epoch(1)),
+            locked_block_record_epoch: Some(Epoch(1)),
         }),
         last_vote: None,
         highest_peer_votes: Vec::new(),
@@ -286,14 +293,14 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
             ballot,
             seal_statements: vec![statement.sign(&CHAIN, &key(1))],
             base_block_hash: block,
-            is_base_adopted: true,
+            finalizes_locked_base_block: true,
         })),
         ..next(&carried)
     };
     for (nodes, is_authentic) in [(&[][..], false), (&[1, 1, 9], false), (&[1, 2], true)] {
         let signed = SignedRecord {
             appointment: Some(Box::new(appoint(&carried, 1, &[1, 2, 5]))),
-            acknowledgements: nodes
+            draft_acknowledgements: nodes
                 .iter()
                 .map(|node| {
                     DraftAcknowledgement::new(&CHAIN, ballot, &draft.hash(&CHAIN), &key(*node))

@@ -34,7 +34,7 @@ impl AdoptedBlockExecution for Ledger {
         }
         Ok(ExecutedAdoptedBlock {
             execution_result: (),
-            carried_validator_set: None,
+            validators_of_record_in_block: None,
         })
     }
 }
@@ -62,11 +62,11 @@ fn with_block<T>(
     then(&ChainView {
         chain: &CHAIN,
         authorities: &authorities(),
-        head,
+        head_height: head,
         head_hash: hash(head),
         validators: &Arc::new(sets[&Epoch(0)].clone()),
         previous_validators: None,
-        sets: &sets,
+        recent_validator_sets: &sets,
         block_hash_at: &|height| Some(hash(height)),
     })
 }
@@ -77,7 +77,7 @@ fn sign(draft: EpochRecord, by: &[u8]) -> SignedRecord {
     let acknowledged = by
         .iter()
         .map(|seed| DraftAcknowledgement::new(&CHAIN, ballot(1), &hash, &key(*seed)));
-    signed.acknowledgements = acknowledged.collect();
+    signed.draft_acknowledgements = acknowledged.collect();
     signed
 }
 
@@ -116,8 +116,8 @@ fn a_recovery_draft_or_record_that_follows_from_the_survivors_statements_is_acce
         let placed = validate_record(view, &sign(adopting, &[1, 2, 5]), Some(&block), &Ledger);
         placed.unwrap().unwrap()
     });
-    assert!(placed.adopted_block.is_some());
-    assert_eq!(placed.predecessor.epoch(), Epoch(0));
+    assert!(placed.executed_adopted_block.is_some());
+    assert_eq!(placed.preceding_validator_set.epoch(), Epoch(0));
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
 #[test]
 fn a_recovery_whose_locked_block_starts_an_unknown_epoch_is_rejected_without_stopping_the_node() {
     let mut carrying = lock(0, 0, A, &[1, 2, 3]);
-    carrying.carried_record_epoch = Some(Epoch(1));
+    carrying.locked_block_record_epoch = Some(Epoch(1));
     let mut adopting = draft(&[1, 2, 5, 6], Some(carrying));
     adopting.predecessor_hash = sets(4)[&Epoch(1)].record_hash();
     let record = sign(adopting, &[]);
@@ -203,7 +203,7 @@ fn a_record_without_the_authority_signature_or_enough_acknowledgements_is_reject
     let mut stranger = sign(good(), &[1, 2, 5]);
     stranger.record.members[3] = member(9);
     let resigned = SignedRecord {
-        acknowledgements: stranger.acknowledgements.clone(),
+        draft_acknowledgements: stranger.draft_acknowledgements.clone(),
         ..stranger.record.clone().sign(&CHAIN, &key(100))
     };
     for (expected, record) in [
@@ -233,7 +233,7 @@ fn a_recovery_record_is_rejected_if_the_block_it_finalises_is_missing_different_
     // The statement names a planned record that is not in the block.
     let handover = adopting.handover.as_mut().unwrap();
     let lock = handover.seal_statements[0].statement.lock.as_mut().unwrap();
-    lock.carried_record_epoch = Some(Epoch(1));
+    lock.locked_block_record_epoch = Some(Epoch(1));
     let carries = (Some("block_record"), Some("block_record"));
     assert_eq!(refused(H, &adopting, Some(&[0xa, 1])), carries);
 }
@@ -274,11 +274,11 @@ fn a_forced_recovery_needs_the_owners_to_accept_data_loss_and_to_endorse_its_val
             Endorsement::new(&CHAIN, &member(node), &key(110 + owner)).signature,
         )
     };
-    ownership.seats[2].tenure = endorsed(5, 3);
+    ownership.seats[2].entitlement = endorsed(5, 3);
     // The owner who endorses node 6 for the seat of org4, and those who accept the loss.
     let place = |head: Height, endorser: u8, owners: &[u8]| {
         let mut ownership = ownership.clone();
-        ownership.seats[3].tenure = endorsed(6, endorser);
+        ownership.seats[3].entitlement = endorsed(6, endorser);
         let forced = EpochRecord {
             kind: RecordKind::Forced,
             predecessor_hash: lost.record_hash(),
@@ -294,7 +294,7 @@ fn a_forced_recovery_needs_the_owners_to_accept_data_loss_and_to_endorse_its_val
         with(head, |view| {
             let view = ChainView {
                 validators: &Arc::new(lost.clone()),
-                sets: &ValidatorSets::from([(Epoch(0), lost.clone())]),
+                recent_validator_sets: &ValidatorSets::from([(Epoch(0), lost.clone())]),
                 ..*view
             };
             code(validate_record(&view, &signed, None, &Ledger))
@@ -353,7 +353,7 @@ fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
             r.members[3].public_key = key(4).public();
         }),
         ("restart_handover", |r| {
-            r.handover.as_mut().unwrap().is_base_adopted = true;
+            r.handover.as_mut().unwrap().finalizes_locked_base_block = true;
         }),
         ("predecessor", |r| r.predecessor_hash = A),
         ("behind", |r| r.base_height = H.next()),

@@ -16,7 +16,7 @@ use axolotl_ledger::{
 };
 use axolotl_storage::preimages::SortedPreimages;
 
-use super::{DumpContents, DumpError};
+use super::{DumpError, StateDumpCounts};
 
 /// Writes a state, and checks the output against the state root in `header`. Calls `report` with
 /// the number of accounts and slots that are written so far.
@@ -26,12 +26,12 @@ pub(super) fn write(
     preimages: SortedPreimages,
     out: &mut dyn Write,
     report: &mut dyn FnMut(u64),
-) -> Result<DumpContents, DumpError> {
+) -> Result<StateDumpCounts, DumpError> {
     let mut writer = DumpLineWriter {
         state,
         preimages,
         out: BufWriter::new(out),
-        contents: DumpContents::default(),
+        written_counts: StateDumpCounts::default(),
         report_progress: report,
     };
 
@@ -59,7 +59,7 @@ pub(super) fn write(
         return Err(DumpError::RootMismatch { found, expected });
     }
     writer.out.flush()?;
-    Ok(writer.contents)
+    Ok(writer.written_counts)
 }
 
 /// Writes the lines of accounts, and counts what it has written.
@@ -67,7 +67,7 @@ struct DumpLineWriter<'a, W> {
     state: &'a dyn FlatState,
     preimages: SortedPreimages,
     out: W,
-    contents: DumpContents,
+    written_counts: StateDumpCounts,
     report_progress: &'a mut dyn FnMut(u64),
 }
 
@@ -94,7 +94,7 @@ impl<W: Write> DumpLineWriter<'_, W> {
         account.storage_root = self.write_storage(&key)?;
         writeln!(self.out, r#","address":"{address:#x}","key":"{key}"}}"#)?;
 
-        self.contents.accounts += 1;
+        self.written_counts.accounts += 1;
         self.report_progress();
         Ok(account)
     }
@@ -121,7 +121,7 @@ impl<W: Write> DumpLineWriter<'_, W> {
             write!(self.out, r#"{prefix}"{slot}":"{digits}""#)?;
 
             storage_root.push(key, value);
-            self.contents.slots += 1;
+            self.written_counts.slots += 1;
             self.report_progress();
         }
 
@@ -132,6 +132,6 @@ impl<W: Write> DumpLineWriter<'_, W> {
     }
 
     fn report_progress(&mut self) {
-        (self.report_progress)(self.contents.accounts + self.contents.slots);
+        (self.report_progress)(self.written_counts.accounts + self.written_counts.slots);
     }
 }

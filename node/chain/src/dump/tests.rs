@@ -27,7 +27,7 @@ use crate::{
 fn new_chain() -> (tempfile::TempDir, Chain) {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         ..StorageOptions::default()
     };
     let chain = open_four(dir.path(), options);
@@ -195,8 +195,8 @@ fn a_dump_includes_the_fork_schedule_roles_and_block_rewards_set_after_genesis()
         ..ParamsUpdate::default()
     };
     let change = ParamsChange::Set(Box::new(ParamsRequest {
-        values,
-        height: None,
+        new_values: values,
+        activation_height: None,
     }));
     carry(&chain, 2, RecordKind::Params(change));
     commit(&chain, Vec::new());

@@ -48,8 +48,8 @@ impl States {
         self.expected.len() as u64 - 1
     }
 
-    fn at(&self, height: u64) -> StateAt {
-        StateAt {
+    fn at(&self, height: u64) -> StateAtHeight {
+        StateAtHeight {
             layers: Arc::clone(&self.layers),
             height,
         }
@@ -84,10 +84,10 @@ impl States {
             hash: header(self.tip()).hash_slow(),
             header: header(self.tip()),
             log_position: 0,
-            sets: Default::default(),
-            begins: false,
-            due: None,
-            generation: 0,
+            validator_sets: Default::default(),
+            newest_epoch_starts_at_next_block: false,
+            record_due_in_next_block: None,
+            authority_generation: 0,
         };
         self.layers.store().commit(&frozen, &checkpoint).unwrap();
         self.layers

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axolotl_common::{Hash, Height};
 
 use super::MAX_PROOF_BYTES;
-use crate::EpochFollowFault;
+use crate::EpochTransitionFault;
 
 /// Limit on the length of a parser's message, which may quote untrusted input.
 const MAX_DETAIL_CHARS: usize = 200;
@@ -49,7 +49,7 @@ pub enum ProofError {
     Unanchored(Height),
     /// A block or a record does not follow from the genesis.
     #[error("finality is not proven: {0}")]
-    NotFinal(EpochFollowFault),
+    NotFinal(EpochTransitionFault),
     /// A block carries a record that did not take effect, or that only a later release can decode.
     #[error("finality is not proven: block {0} carries a record that is unknown or out of place")]
     StrayRecord(Height),

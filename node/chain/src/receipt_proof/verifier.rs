@@ -1,4 +1,4 @@
-//! Verifies a proof against a genesis hash or a trusted block. [`EpochFollower`] checks its epochs.
+//! Verifies a proof against a genesis hash or a trusted block. [`EpochTransitionVerifier`] checks its epochs.
 //!
 //! An ordinary header does not commit to the genesis, so the validators of an invented genesis can
 //! sign a genuine trusted block. A trusted block therefore vouches only for its ancestors. It also
@@ -20,7 +20,7 @@ use super::{
     ClaimedGenesis, FinalityEvidence, LightBlock, ProofError, ProvenEpochChange,
     ReceiptInclusionProof, ReceiptProof, TrustAssumption, VerifiedReceipt, paths::verify_path,
 };
-use crate::{TrustedBlock, epochs::validator_set_of, follow::EpochFollower};
+use crate::{TrustedBlock, epochs::validator_set_of, follow::EpochTransitionVerifier};
 
 /// Verifies a proof against a genesis hash, a trusted block, or both.
 ///
@@ -44,7 +44,7 @@ pub fn verify(
     // Verify the proof's blocks in order, tracking the validator set from the genesis that the
     // proof claims. The receipt's block must be one of these blocks.
     let height = inclusion.height;
-    let mut walk = ProofWalk::new(Arc::clone(&spec));
+    let mut walk = ReceiptProofWalk::new(Arc::clone(&spec));
     let mut receipt_block = None;
     for light_block in &proof.blocks {
         let (header, block_proof) = walk.follow(light_block)?;
@@ -68,7 +68,7 @@ pub fn verify(
         has_ancestor_with_record = walk
             .blocks
             .range(ancestors)
-            .any(|(_, block)| block.record_epoch.is_some());
+            .any(|(_, block)| block.epoch_of_record_in_header.is_some());
         is_genesis_authentic |= has_ancestor_with_record;
 
         // If parent hashes do not prove the receipt's block, only validator signatures do. Anybody
@@ -86,8 +86,8 @@ pub fn verify(
             // trusted block's epoch record lists the very validators that signed the receipt's
             // block, a weaker assumption is enough: that none of them has left the set since.
             let epoch = finality.epoch;
-            let names_signers =
-                followed_block.record_epoch == Some(epoch) && !finality.was_adopted_by_recovery;
+            let names_signers = followed_block.epoch_of_record_in_header == Some(epoch)
+                && !finality.was_adopted_by_recovery;
             if names_signers && !walk.has_validator_left_after(epoch) {
                 key_assumption = TrustAssumption::ValidatorsRemain { epoch };
             }
@@ -195,34 +195,34 @@ fn verify_inclusion(
 }
 
 /// Follows the blocks of a proof, and remembers them and the changes of epoch that they show.
-struct ProofWalk {
-    follower: EpochFollower,
+struct ReceiptProofWalk {
+    epoch_verifier: EpochTransitionVerifier,
     /// The genesis block, and the blocks that were followed.
-    blocks: BTreeMap<Height, FollowedProofBlock>,
+    blocks: BTreeMap<Height, VerifiedReceiptProofBlock>,
     epoch_changes: Vec<ProvenEpochChange>,
 }
 
 /// What is needed of a followed block to compare it with the trusted block's ancestors.
-struct FollowedProofBlock {
+struct VerifiedReceiptProofBlock {
     hash: B256,
     /// The epoch whose record the block's header commits to.
-    record_epoch: Option<Epoch>,
+    epoch_of_record_in_header: Option<Epoch>,
 }
 
-impl ProofWalk {
+impl ReceiptProofWalk {
     fn new(spec: Arc<ChainSpec>) -> Self {
         // Treat the genesis block as committing to the validators of epoch 0, unless its header
         // looks like that of an ordinary block. A validator chooses the `extraData` of its blocks,
         // and could otherwise pass one of them off as the genesis block of an invented chain.
         let looks_ordinary = is_built_by_validator(&spec.genesis_block.header);
-        let genesis = FollowedProofBlock {
+        let genesis = VerifiedReceiptProofBlock {
             hash: spec.genesis_hash_block(),
-            record_epoch: (!looks_ordinary).then_some(Epoch(0)),
+            epoch_of_record_in_header: (!looks_ordinary).then_some(Epoch(0)),
         };
 
         Self {
             blocks: BTreeMap::from([(spec.origin().height(), genesis)]),
-            follower: EpochFollower::new(spec),
+            epoch_verifier: EpochTransitionVerifier::new(spec),
             epoch_changes: Vec::new(),
         }
     }
@@ -231,19 +231,19 @@ impl ProofWalk {
     fn follow(&mut self, light_block: &LightBlock) -> Result<(Header, FinalityProof), ProofError> {
         let (raw, block) = light_block.decode()?;
         let height = raw.proof.height();
-        let mut old_validators = Arc::clone(&self.follower.tip().head.validators);
+        let mut old_validators = Arc::clone(&self.epoch_verifier.tip().head.validators);
         let block = self
-            .follower
+            .epoch_verifier
             .follow_header(&raw, block)
             .map_err(ProofError::NotFinal)?;
 
         // An epoch record in a trusted block's ancestor is later taken as proof of the genesis.
         // That is sound only if the record took effect on the chain that starts at the claimed
         // genesis, so refuse a block with any other record.
-        let spec = self.follower.spec();
+        let spec = self.epoch_verifier.spec();
         let carried_record = block.record();
         if has_record(&block.header) {
-            let view = self.follower.tip().view(spec, &|_| None);
+            let view = self.epoch_verifier.tip().view(spec, &|_| None);
             let has_taken_effect = carried_record
                 .as_ref()
                 .is_some_and(|signed| view.has_applied(&signed.record));
@@ -283,9 +283,9 @@ impl ProofWalk {
             old_validators = Arc::new(new_validators);
         }
 
-        let followed_block = FollowedProofBlock {
+        let followed_block = VerifiedReceiptProofBlock {
             hash: block.hash(),
-            record_epoch: carried_record.map(|signed| signed.record.number),
+            epoch_of_record_in_header: carried_record.map(|signed| signed.record.number),
         };
         self.blocks.insert(height, followed_block);
         Ok((block.header, raw.proof))
@@ -300,12 +300,12 @@ impl ProofWalk {
                 (certificate.epoch, keys.collect())
             }
             FinalityProof::Record(signed) => {
-                let keys = signed.acknowledgements.iter().map(|ack| &ack.member);
+                let keys = signed.draft_acknowledgements.iter().map(|ack| &ack.member);
                 (signed.record.number, keys.collect())
             }
         };
 
-        let validators = self.follower.tip().validator_sets.get(&epoch)?;
+        let validators = self.epoch_verifier.tip().validator_sets.get(&epoch)?;
         let has_signed = |member: &&Member| signer_keys.contains(&&member.public_key);
         let signers = validators.members().iter().filter(has_signed);
         let changes = self
@@ -313,7 +313,7 @@ impl ProofWalk {
             .iter()
             .filter(|change| change.epoch <= epoch);
 
-        let chain = self.follower.spec().chain;
+        let chain = self.epoch_verifier.spec().chain;
         Some(FinalityEvidence {
             chain_id: chain.id.0,
             genesis_hash: chain.genesis_hash,

@@ -5,7 +5,7 @@ use axolotl_common::{
     ApprovableDecision, Approval, Epoch, EpochRecord, FinalityProof, Hash, Height, Member,
     OfflineKeys,
     membership::RecordKind,
-    recovery::{InvalidRecord, RecordRejection, StatedLock},
+    recovery::{InvalidRecord, RecordRejection, SealStatementLock},
 };
 use axolotl_ledger::{Block, Unlimited, block::encode_record};
 
@@ -37,7 +37,11 @@ fn three_blocks() -> (tempfile::TempDir, Chain) {
 }
 
 /// The block above the head that 1, 2 and 3 have locked, as bytes, with the lock.
-fn locked(chain: &Chain, requests: Vec<Bytes>, carries: Option<Epoch>) -> (Bytes, StatedLock) {
+fn locked(
+    chain: &Chain,
+    requests: Vec<Bytes>,
+    carries: Option<Epoch>,
+) -> (Bytes, SealStatementLock) {
     let height = chain.head().header.number + 1;
     let block = built(chain, block_txs(height), requests);
     let lock = lock_on(chain, Hash(block.hash.0), carries);
@@ -72,7 +76,7 @@ fn standing(chain: &Chain) -> impl PartialEq + std::fmt::Debug + use<> {
         head.record_awaiting_next_block
             .as_ref()
             .map(|due| due.record.clone()),
-        (head.last_builder, head.certificate.is_some()),
+        (head.block_builder, head.certificate.is_some()),
         (*chain.validator_sets()).clone(),
         chain.recovery().newest_record(),
         dump(&*chain.state(head.height()).unwrap()),
@@ -163,7 +167,7 @@ fn a_saved_draft_of_a_recovery_record_survives_a_restart_and_leaves_the_chain_un
         .unwrap();
     assert_eq!((standing(&chain), chain.shared.block_log.end()), before);
     assert!(chain.block(Height(4)).unwrap().is_none());
-    let expected = StoredDraft {
+    let expected = StoredRecoveryDraft {
         ballot: ballot(3),
         draft: draft.clone(),
         adopted_block: Some(block.clone()),
@@ -319,7 +323,12 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_recovery_record
 
 fn lock_records(chain: &Chain, record: &axolotl_common::SignedRecord) {
     let record = Arc::new(record.clone());
-    chain.shared.record_store.lock().put(&record).unwrap();
+    chain
+        .shared
+        .recovery_record_store
+        .lock()
+        .put(&record)
+        .unwrap();
 }
 
 #[test]
@@ -407,7 +416,7 @@ fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_e
     let (dir, chain) = three_blocks();
     let (planned, request) = planned_request(&chain);
     let (block, lock) = locked(&chain, vec![request], Some(Epoch(2)));
-    let of = |lock: &StatedLock, succeeds: Hash, number: u64| {
+    let of = |lock: &SealStatementLock, succeeds: Hash, number: u64| {
         draft(
             &chain,
             number,
@@ -425,8 +434,8 @@ fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_e
         draft
     };
     unsealed.members = [2, 3, 5, 6].map(member).to_vec();
-    let silent = StatedLock {
-        carried_record_epoch: None,
+    let silent = SealStatementLock {
+        locked_block_record_epoch: None,
         ..lock.clone()
     };
     let old = chain.head().validators.record_hash();

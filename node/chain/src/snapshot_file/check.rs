@@ -17,7 +17,7 @@ use super::{EpochBlockSink, OlderBlockSink, StatePartSink};
 use crate::{
     RawBlock, StateSyncFault, StorageError, UnverifiedBlock,
     ancestry::{AncestryVerifier, CertificateVerification, LowestVerifiedBlock},
-    follow::EpochFollower,
+    follow::EpochTransitionVerifier,
     shared::decode_verified_receipts,
 };
 
@@ -26,14 +26,14 @@ pub(super) struct ProvenEpochs {
     /// The records of all epochs after the genesis, in ascending order.
     pub(super) records: Vec<SignedRecord>,
     /// A follower whose tip is the snapshot's target block.
-    pub(super) follower: EpochFollower,
+    pub(super) epoch_verifier: EpochTransitionVerifier,
 }
 
 impl ProvenEpochs {
     pub(super) fn new(spec: &Arc<ChainSpec>) -> Self {
         Self {
             records: Vec::new(),
-            follower: EpochFollower::new(spec.clone()),
+            epoch_verifier: EpochTransitionVerifier::new(spec.clone()),
         }
     }
 }
@@ -41,32 +41,32 @@ impl ProvenEpochs {
 /// Verifies the blocks that begin epochs.
 pub(super) struct SnapshotEpochVerifier<'a> {
     spec: Arc<ChainSpec>,
-    follower: EpochFollower,
+    epoch_verifier: EpochTransitionVerifier,
     /// Verifies the older blocks. `None` if that is left to the receiver of the file.
-    ancestry: Option<AncestryVerifier>,
+    ancestry_verifier: Option<AncestryVerifier>,
     /// The epoch records that came with the blocks, by hash. Some may not have taken effect.
     collected_records: BTreeMap<Hash, SignedRecord>,
-    proven: &'a mut ProvenEpochs,
+    proven_epochs: &'a mut ProvenEpochs,
 }
 
 impl<'a> SnapshotEpochVerifier<'a> {
     /// Starts at the genesis. Fills `proven` once the target block is verified.
     pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut ProvenEpochs) -> Self {
-        let follower = EpochFollower::new(spec.clone());
+        let follower = EpochTransitionVerifier::new(spec.clone());
         let ancestry = AncestryVerifier::new(spec.clone(), &follower, CertificateVerification::All);
         Self {
-            ancestry: Some(ancestry),
+            ancestry_verifier: Some(ancestry),
             spec,
-            follower,
+            epoch_verifier: follower,
             collected_records: BTreeMap::new(),
-            proven,
+            proven_epochs: proven,
         }
     }
 
     /// Makes the check accept the older blocks without verifying them.
     pub(super) fn skipping_older_blocks(self) -> Self {
         Self {
-            ancestry: None,
+            ancestry_verifier: None,
             ..self
         }
     }
@@ -94,12 +94,12 @@ impl<'a> SnapshotEpochVerifier<'a> {
     /// Moves the records that took effect to `proven`, in ascending order. They are found by
     /// following each record's predecessor, starting from the epoch in force.
     fn order_records(&mut self) {
-        let mut record_hash = self.follower.tip().head.validators.record_hash();
+        let mut record_hash = self.epoch_verifier.tip().head.validators.record_hash();
         while let Some(signed) = self.collected_records.remove(&record_hash) {
             record_hash = signed.record.predecessor_hash;
-            self.proven.records.push(signed);
+            self.proven_epochs.records.push(signed);
         }
-        self.proven.records.reverse();
+        self.proven_epochs.records.reverse();
     }
 }
 
@@ -107,14 +107,14 @@ impl EpochBlockSink for SnapshotEpochVerifier<'_> {
     type State = SnapshotStateVerifier;
 
     fn height(&self) -> Height {
-        self.follower.tip().head.height()
+        self.epoch_verifier.tip().head.height()
     }
 
     fn follow(&mut self, block: &RawBlock) -> Result<(), StateSyncFault> {
-        self.follower.follow(block)?;
+        self.epoch_verifier.follow(block)?;
         self.collect_records(block);
-        if let Some(ancestry) = &mut self.ancestry {
-            ancestry.add_epoch(&self.follower);
+        if let Some(ancestry) = &mut self.ancestry_verifier {
+            ancestry.add_epoch(&self.epoch_verifier);
         }
         Ok(())
     }
@@ -124,10 +124,10 @@ impl EpochBlockSink for SnapshotEpochVerifier<'_> {
         target: &RawBlock,
         receipts: Option<&Bytes>,
     ) -> Result<SnapshotStateVerifier, StateSyncFault> {
-        let (block, verified) = self.follower.end_at(target)?;
+        let (block, verified) = self.epoch_verifier.end_at(target)?;
         self.collect_records(&verified);
         self.order_records();
-        self.proven.follower = self.follower;
+        self.proven_epochs.epoch_verifier = self.epoch_verifier;
 
         // The receipts are only verified, not kept.
         decode_verified_receipts(&block, receipts)?;
@@ -137,8 +137,8 @@ impl EpochBlockSink for SnapshotEpochVerifier<'_> {
                 height: Height(block.header.number),
                 parent_hash: block.header.parent_hash,
             },
-            download: Download::new(block.header.state_root),
-            ancestry: self.ancestry,
+            state_download: Download::new(block.header.state_root),
+            ancestry_verifier: self.ancestry_verifier,
             received_code_hashes: BTreeSet::new(),
         })
     }
@@ -146,11 +146,11 @@ impl EpochBlockSink for SnapshotEpochVerifier<'_> {
 
 /// Verifies the parts of a state.
 pub(super) struct SnapshotStateVerifier {
-    download: Download,
+    state_download: Download,
     /// Hashes of the contract code that was received. A joining node requests each code only once,
     /// and this check must make the same requests. The verified state bounds the size of the set.
     received_code_hashes: BTreeSet<B256>,
-    ancestry: Option<AncestryVerifier>,
+    ancestry_verifier: Option<AncestryVerifier>,
     /// The target block, below which the older blocks continue.
     lowest_verified_block: LowestVerifiedBlock,
 }
@@ -159,23 +159,23 @@ impl StatePartSink for SnapshotStateVerifier {
     type Older = OlderBlocksVerifier;
 
     fn next_request(&mut self) -> Option<PartRequest> {
-        self.download.next_request()
+        self.state_download.next_request()
     }
 
     fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
         let has_code = |hash: &B256| self.received_code_hashes.contains(hash);
-        let diff = self.download.take(request, part, &has_code)?;
+        let diff = self.state_download.take(request, part, &has_code)?;
         self.received_code_hashes.extend(diff.code.into_keys());
         Ok(())
     }
 
     fn progress(&self) -> Progress {
-        self.download.progress()
+        self.state_download.progress()
     }
 
     fn finish(self) -> Result<OlderBlocksVerifier, StateSyncFault> {
         Ok(OlderBlocksVerifier {
-            ancestry: self.ancestry,
+            ancestry_verifier: self.ancestry_verifier,
             lowest_verified_block: self.lowest_verified_block,
         })
     }
@@ -183,14 +183,14 @@ impl StatePartSink for SnapshotStateVerifier {
 
 /// Verifies older blocks.
 pub(super) struct OlderBlocksVerifier {
-    ancestry: Option<AncestryVerifier>,
+    ancestry_verifier: Option<AncestryVerifier>,
     /// The lowest block that is verified so far.
     lowest_verified_block: LowestVerifiedBlock,
 }
 
 impl OlderBlockSink for OlderBlocksVerifier {
     fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
-        if let Some(ancestry) = &self.ancestry {
+        if let Some(ancestry) = &self.ancestry_verifier {
             let (_, lowest) = ancestry.verify(self.lowest_verified_block, blocks, &|_| None)?;
             self.lowest_verified_block = lowest;
         }

@@ -52,8 +52,8 @@ pub(super) enum SnapshotRecordKind {
 pub(super) struct SnapshotTotals {
     pub(super) accounts: u64,
     pub(super) slots: u64,
-    pub(super) epoch_block_count: u64,
-    pub(super) older_blocks: u64,
+    pub(super) epoch_start_block_count: u64,
+    pub(super) older_block_count: u64,
 }
 
 /// A block with its proof and encoded receipts, as a snapshot file stores it.
@@ -138,7 +138,7 @@ pub(super) struct RecordReader<R: Read> {
     file: BufReader<R>,
     version: u32,
     /// Offset in the file of the next byte to read.
-    position: u64,
+    file_offset: u64,
     /// The totals in the file's last record, once that was read.
     totals: Option<SnapshotTotals>,
 }
@@ -149,7 +149,7 @@ impl<R: Read> RecordReader<R> {
         let mut reader = Self {
             file: BufReader::new(file),
             version: VERSION,
-            position: 0,
+            file_offset: 0,
             totals: None,
         };
 
@@ -183,10 +183,10 @@ impl<R: Read> RecordReader<R> {
         self.file
             .read_exact(&mut bytes)
             .map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => SnapshotFileError::Truncated(self.position),
+                io::ErrorKind::UnexpectedEof => SnapshotFileError::Truncated(self.file_offset),
                 _ => SnapshotFileError::Read(error),
             })?;
-        self.position += N as u64;
+        self.file_offset += N as u64;
         Ok(bytes)
     }
 
@@ -199,13 +199,13 @@ impl<R: Read> RecordReader<R> {
             .take(length)
             .read_to_end(&mut bytes)
             .map_err(SnapshotFileError::Read)?;
-        self.position += bytes.len() as u64;
+        self.file_offset += bytes.len() as u64;
         Ok(bytes)
     }
 
     /// Reads the next record. Returns its offset in the file, and its content.
     fn read_record(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
-        let offset = self.position;
+        let offset = self.file_offset;
         let length_bytes: [u8; 4] = self.read_array()?;
         let checksum = u32::from_le_bytes(self.read_array()?);
 
@@ -216,7 +216,7 @@ impl<R: Read> RecordReader<R> {
 
         let content = self.read_up_to(length.into())?;
         if content.len() < length as usize {
-            return Err(SnapshotFileError::Truncated(self.position));
+            return Err(SnapshotFileError::Truncated(self.file_offset));
         }
         if crc32c_append(crc32c(&length_bytes), &content) != checksum {
             return Err(SnapshotFileError::Damaged(offset));
@@ -237,7 +237,7 @@ impl<R: Read> RecordReader<R> {
     pub(super) fn read_target_block(
         &mut self,
     ) -> Result<(SnapshotFileBlock, RevertReasonsByHeight), SnapshotFileError> {
-        let first_offset = self.position;
+        let first_offset = self.file_offset;
         let SnapshotAnswer::Head(target) = self.ask(SnapshotRequest::Head(None))? else {
             return Err(SnapshotFileError::Damaged(first_offset));
         };
@@ -301,7 +301,7 @@ pub(super) fn read_totals(mut file: impl Read + Seek) -> Option<SnapshotTotals> 
     let mut reader = RecordReader {
         file: BufReader::new(file),
         version: VERSION,
-        position: offset,
+        file_offset: offset,
         totals: None,
     };
     reader.read_value(SnapshotRecordKind::End).ok()
@@ -318,7 +318,7 @@ fn decode<T: BorshDeserialize>(content: &[u8], kind: SnapshotRecordKind) -> Opti
 
 impl<R: Read> SnapshotFileSource for RecordReader<R> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
-        let offset = self.position;
+        let offset = self.file_offset;
         let (recorded_request, answer): (SnapshotRequest, SnapshotAnswer) =
             self.read_value(SnapshotRecordKind::Answer)?;
         if recorded_request != request {
@@ -346,7 +346,7 @@ impl<R: Read> SnapshotFileSource for RecordReader<R> {
 
     fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError> {
         // The recorded totals must match what was read, and no byte may follow them.
-        let offset = self.position;
+        let offset = self.file_offset;
         let is_intact = self.totals == Some(counts) && self.read_up_to(1)?.is_empty();
         if !is_intact {
             return Err(SnapshotFileError::Damaged(offset));

@@ -36,15 +36,15 @@ pub(super) struct SnapshotRecorder<'a, W: Write> {
     chain: &'a Chain,
     /// The view of the checkpoint that is recorded. It is released before the older blocks are
     /// read, because the store's file grows while a view is held.
-    base: Option<Arc<Base>>,
+    checkpoint_state: Option<Arc<Base>>,
     file: RecordWriter<W>,
     /// Whether the older blocks are recorded too.
     includes_older_blocks: bool,
     /// Height of the lowest block that is recorded so far.
-    lowest_height: Height,
+    lowest_recorded_height: Height,
     /// Failures of the blocks that were recorded last, until they are written too.
     unwritten_revert_reasons: RevertReasonsByHeight,
-    proof_check: StoredProofVerifier<'a>,
+    finality_proof_verifier: StoredProofVerifier<'a>,
     /// Height of the target block.
     target_height: Height,
 }
@@ -56,19 +56,19 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
         file: W,
         with_blocks: bool,
     ) -> Result<Self, SnapshotFileError> {
-        let base = chain.shared.layers.base();
+        let base = chain.shared.layered_state.base();
         if base.height() == chain.origin().height().0 {
             return Err(SnapshotFileError::NoBlocks);
         }
 
         Ok(Self {
             chain,
-            proof_check: StoredProofVerifier::new(chain),
+            finality_proof_verifier: StoredProofVerifier::new(chain),
             target_height: Height(base.height()),
-            base: Some(base),
+            checkpoint_state: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
             includes_older_blocks: with_blocks,
-            lowest_height: Height(0),
+            lowest_recorded_height: Height(0),
             unwritten_revert_reasons: RevertReasonsByHeight::new(),
         })
     }
@@ -92,7 +92,7 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
 impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         let base = self
-            .base
+            .checkpoint_state
             .as_ref()
             .expect("the state is asked for before the older blocks");
         let Some(answer) = serve_from(self.chain, base, &request).map_err(export_error)? else {
@@ -116,7 +116,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
         self.file.write(SnapshotRecordKind::Receipts, &receipts)?;
 
         self.collect_failures(target_height, receipts.as_deref())?;
-        self.lowest_height = target_height;
+        self.lowest_recorded_height = target_height;
         Ok(receipts)
     }
 
@@ -129,16 +129,16 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
     fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
         // The whole state is in the file by now. Drop the read-only view of the store, which keeps
         // the store from reusing pages and so makes its file grow.
-        self.base = None;
+        self.checkpoint_state = None;
 
         let oldest = self.chain.oldest_block();
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        while self.includes_older_blocks && self.lowest_height > oldest {
+        while self.includes_older_blocks && self.lowest_recorded_height > oldest {
             // A running node may prune this block before or during the read, so check for that
             // afterwards. If the block was pruned, ignore the read's result and export no older
             // blocks.
-            let height = Height(self.lowest_height.0 - 1);
+            let height = Height(self.lowest_recorded_height.0 - 1);
             let read = self.chain.shared.block_log.read(height);
             if height < self.chain.oldest_block() {
                 break;
@@ -158,7 +158,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
             let Ok(proof) = record.proof() else {
                 return Err(SnapshotFileError::MissingBlock(height));
             };
-            self.proof_check
+            self.finality_proof_verifier
                 .verify(record.block(), &proof)
                 .map_err(export_error)?;
 
@@ -168,7 +168,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
             self.collect_failures(height, record.encoded_receipts())?;
-            self.lowest_height = height;
+            self.lowest_recorded_height = height;
         }
 
         // The blocks were read downwards, but a batch is stored in ascending order.
@@ -184,7 +184,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
         // so that the next backup need not verify them again.
         let marks = self.chain.shared.block_log.marks();
         marks
-            .note_verified(self.lowest_height, self.target_height)
+            .note_verified(self.lowest_recorded_height, self.target_height)
             .map_err(StorageError::from)?;
 
         self.file.write(SnapshotRecordKind::End, &counts)?;

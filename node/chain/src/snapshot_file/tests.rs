@@ -28,9 +28,9 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
         .export(&mut file, with_blocks, report)
         .unwrap();
     let last = last.unwrap();
-    assert_eq!(last.height, contents.height);
-    assert_eq!(last.older_blocks, contents.older_block_count);
-    assert_eq!(last.state.accounts, contents.accounts);
+    assert_eq!(last.snapshot_height, contents.height);
+    assert_eq!(last.written_older_block_count, contents.older_block_count);
+    assert_eq!(last.state_progress.accounts, contents.accounts);
     (file, contents)
 }
 
@@ -80,10 +80,10 @@ fn an_imported_snapshot_reproduces_the_exported_chain_with_or_without_blocks() {
     let (file, contents) = exported(&chain, true);
     let head = chain.head();
     assert_eq!(contents.height, Height(20));
-    assert_eq!(contents.block, head.hash);
+    assert_eq!(contents.block_hash, head.hash);
     assert_eq!(contents.state_root, head.header.state_root);
     assert_eq!(
-        (contents.epoch_block_count, contents.older_block_count),
+        (contents.epoch_start_block_count, contents.older_block_count),
         (2, 19)
     );
     let (verified, records) = verify_epochs(chain.spec(), &mut &file[..]).unwrap();
@@ -131,7 +131,7 @@ fn importing_a_snapshot_that_holds_its_head_block_twice_keeps_the_verified_final
     let chain = with_epochs(dirs[0].path(), 8);
     let (mut file, contents) = exported(&chain, true);
     assert_eq!(
-        (contents.epoch_block_count, contents.height),
+        (contents.epoch_start_block_count, contents.height),
         (2, Height(8))
     );
     assert_eq!(view(&imported(dirs[1].path(), &file).0), view(&chain));

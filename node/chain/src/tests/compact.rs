@@ -24,12 +24,12 @@ fn uncached() -> StorageOptions {
 /// Appends the block whose record ends rollback to 0.5.
 fn end_rollback(chain: &Chain) {
     let values = ParamsUpdate {
-        short_signatures: true,
+        enables_short_form_signing: true,
         ..ParamsUpdate::default()
     };
     let request = ParamsRequest {
-        values,
-        height: None,
+        new_values: values,
+        activation_height: None,
     };
     let head = chain.head();
     let record = next_record(
@@ -86,7 +86,7 @@ fn compact_disk_formats_are_written_only_after_the_chain_enables_short_signature
     grow(&chain, 5);
     chain.close().unwrap();
     assert_eq!(fs::read(&version).unwrap(), b"1\n");
-    assert!(!chain.shared.layers.store().has_short_index());
+    assert!(!chain.shared.layered_state.store().has_short_index());
 
     end_rollback(&chain);
     assert_eq!(fs::read(&version).unwrap(), b"2\n");
@@ -106,12 +106,15 @@ fn compact_disk_formats_are_written_only_after_the_chain_enables_short_signature
         fs::remove_file(dir.path().join(lost)).unwrap();
         let chain = open(dir.path(), uncached());
         assert_eq!(view(&chain), expected, "{lost}");
-        assert!(chain.shared.layers.store().has_short_index(), "{lost}");
+        assert!(
+            chain.shared.layered_state.store().has_short_index(),
+            "{lost}"
+        );
     }
 
     fs::write(&version, "1\n").unwrap();
     let inspecting = StorageOptions {
-        access: Access::ReadOnly,
+        disk_access_mode: Access::ReadOnly,
         ..uncached()
     };
     assert_eq!(view(&open(dir.path(), inspecting)), expected);
@@ -159,7 +162,7 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
 fn looking_up_a_transaction_in_a_pruned_block_reports_the_block_as_unavailable() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: 1 << 10,
+        block_log_segment_bytes: 1 << 10,
         ..uncached()
     };
     let chain = switched(dir.path(), options);

@@ -266,7 +266,7 @@ fn a_damaged_state_store_is_rebuilt_and_never_serves_a_wrong_value() {
 fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         block_cache_bytes: 0,
         ..options(NEVER)
     };
@@ -323,7 +323,7 @@ fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
     const SEGMENT: u64 = 32 << 10;
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: SEGMENT,
+        block_log_segment_bytes: SEGMENT,
         ..options(NEVER)
     };
     let chain = open(dir.path(), options);
@@ -352,7 +352,7 @@ fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
 fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         ..options(1)
     };
     let chain = open(dir.path(), options);
@@ -364,7 +364,7 @@ fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
         chain.oldest_block()
     };
     // The checkpoint's thread needs this lock to finish.
-    let views = chain.shared.layers.lock_view_order();
+    let views = chain.shared.layered_state.lock_view_order();
     chain.publish().unwrap();
     assert_eq!(chain.shared.checkpointer.lock().height(), 1_200);
     assert_eq!(oldest_after_pruning(), Height(1));

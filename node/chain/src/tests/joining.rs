@@ -116,8 +116,8 @@ fn epochs(peer: &Chain, head: Height, after: Height) -> Vec<RawBlock> {
 }
 
 /// Follows the epochs up to the block that is served.
-fn walk(peer: &Chain, chain: &Chain, head: &RawBlock) -> EpochWalk {
-    let mut walk = EpochWalk::new(chain.clone());
+fn walk(peer: &Chain, chain: &Chain, head: &RawBlock) -> StateSyncEpochWalk {
+    let mut walk = StateSyncEpochWalk::new(chain.clone());
     loop {
         let blocks = epochs(peer, head.proof.height(), walk.height());
         if blocks.is_empty() {
@@ -144,7 +144,7 @@ fn begin(peer: &Chain, chain: &Chain) -> StateSyncDownload {
 /// Copies so many parts at most, and returns how many there were. They are smaller than those that a node serves, or all
 /// would be one.
 fn copy_parts(copy: &mut StateSyncDownload, peer: &Chain, most: usize) -> usize {
-    let base = peer.shared.layers.base();
+    let base = peer.shared.layered_state.base();
     assert_eq!(base.height(), copy.height().0);
     let limits = PartLimits {
         leaves: 20,
@@ -440,10 +440,10 @@ fn check_index(chain: &Chain) -> u64 {
                 .map(|(index, _)| (height, index)),
         );
     }
-    assert_eq!(found.positions, expected);
+    assert_eq!(found.heights_and_indexes, expected);
     expected.reverse();
     let ascending = indexed(chain, &account, crate::Order::OldestFirst);
-    assert_eq!(ascending.unwrap().positions, expected);
+    assert_eq!(ascending.unwrap().heights_and_indexes, expected);
     found.complete_from_height.0
 }
 
@@ -452,7 +452,7 @@ fn backfill_extends_the_address_index_to_the_older_blocks() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let with = |address_index| StorageOptions {
-        address_index,
+        indexes_by_address: address_index,
         ..options(NEVER)
     };
     let chain = open_four(dir.path(), with(Some(true)));

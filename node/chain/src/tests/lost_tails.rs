@@ -81,7 +81,7 @@ fn a_read_only_chain_rewinds_to_its_last_readable_block_without_writing() {
         let chain = open(
             dir.path(),
             StorageOptions {
-                access: Access::ReadOnly,
+                disk_access_mode: Access::ReadOnly,
                 ..options()
             },
         );

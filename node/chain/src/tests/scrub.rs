@@ -28,7 +28,7 @@ fn decide(chain: &Chain, seed: u8, requests: Vec<Bytes>) {
         epoch,
         height,
         round,
-        block,
+        block_hash: block,
         signatures: vec![(key.public(), key.sign(&message))],
     };
     chain.append(built, certificate).unwrap();
@@ -82,7 +82,7 @@ pub(super) fn proven(peer: &Chain, height: u64) -> UnverifiedBlock {
         one.height,
         one.round,
         VoteKind::Precommit,
-        Some(one.block),
+        Some(one.block_hash),
     );
     one.signatures = vec![(key.public(), key.sign(&message))];
     replacement.proof = one.into();

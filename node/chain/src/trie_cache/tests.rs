@@ -80,10 +80,10 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
                 hash: header.hash_slow(),
                 header,
                 log_position: 0,
-                sets: Default::default(),
-                begins: false,
-                due: None,
-                generation: 0,
+                validator_sets: Default::default(),
+                newest_epoch_starts_at_next_block: false,
+                record_due_in_next_block: None,
+                authority_generation: 0,
             };
             store.commit(&pending, &checkpoint).unwrap();
             let next = view.advance_to(store.base().unwrap().1, &pending.diff);
@@ -94,7 +94,7 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
             );
             view = next;
         }
-        let used = view.shared.entries.weight();
+        let used = view.trie_cache.entries.weight();
         assert!(max_bytes < 1 << 20 || used > 0, "nothing was kept");
     }
 }

@@ -41,7 +41,7 @@ pub struct CacheWarmUp {
 impl CacheWarmUp {
     /// Prepares the warm-up of a chain, which must have its state.
     pub fn new(chain: Chain) -> Self {
-        let is_large = chain.shared.layers.base().leaves() >= MIN_LEAVES;
+        let is_large = chain.shared.layered_state.base().leaves() >= MIN_LEAVES;
 
         // Fill only half of the cache with branches, to leave room for the trie leaves that block
         // execution will read.
@@ -61,7 +61,7 @@ impl CacheWarmUp {
 
         // Get the checkpoint again for each step: a newer one may have been written, and only reads
         // through the newest checkpoint fill the cache.
-        let view = self.chain.shared.layers.cached_base();
+        let view = self.chain.shared.layered_state.cached_base();
         Ok(at_low_priority(|| walk.step(&view))??)
     }
 }
@@ -117,7 +117,7 @@ impl WarmUpWalk {
         let mut last_key = LAST_KEY;
         first_key[0] = first_byte;
         last_key[0] = first_byte;
-        view.base
+        view.checkpoint_state
             .accounts_from(first_key, last_key, &mut |key, account| {
                 if account.storage_root != EMPTY_ROOT_HASH {
                     self.enqueue(root_key(Some(key)));

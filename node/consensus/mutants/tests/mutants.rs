@@ -705,7 +705,8 @@ fn detects_a_reward_change_without_the_approval_of_the_offline_keys() {
 }
 
 #[test]
-fn detects_a_short_form_signature_accepted_for_an_altered_record_or_before_the_chain_enables_them() {
+fn detects_a_short_form_signature_accepted_for_an_altered_record_or_before_the_chain_enables_them()
+{
     use sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     let altered = |seed| schedules::short_signed(seed, &[Adoption, Altered]);
     finds(OfAll::ShortFormWithoutDigest, "approval", 3, altered);

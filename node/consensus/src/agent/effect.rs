@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     Epoch, EpochRecord, Hash, PublicKey, SignedRecord,
-    recovery::{Ballot, RegistryPromises},
+    recovery::{Ballot, PromisesToRegistry},
 };
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use super::{input::ReplyTicket, outcome::DirectiveAnswer};
 pub enum AgentEffect {
     /// Store the promises to registries durably. The effects after this one may be performed only
     /// once the write has succeeded. If it fails, the process must exit.
-    PersistPromises(RegistryPromises),
+    PersistPromises(PromisesToRegistry),
     /// Answer a directive.
     AnswerDirective {
         /// The caller that waits for the answer.

@@ -3,16 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Approval, AuthorityMandate, Epoch, EpochRecord, ForkSchedule, Hash, Height, ParamsSchedule,
+    Approval, Epoch, EpochRecord, ForkSchedule, Hash, Height, LastObeyedAuthority, ParamsSchedule,
     PublicKey, SignedRecord, ValidatorSet,
     membership::RecordKind,
-    recovery::{RecordRejection, RegistryPromises, ValidatorSets, is_staged_draft_binding},
-    registry_api::{Directive, StagedDraft},
+    recovery::{PromisesToRegistry, RecordRejection, ValidatorSets, is_staged_draft_binding},
+    registry_api::{Directive, StagedRecoveryDraft},
 };
 use bytes::Bytes;
 
-use super::outcome::{DirectiveError, Unfitness};
-use crate::driver::StatedHead;
+use super::outcome::{DirectiveError, UnfitToVoteReason};
+use crate::driver::SealStatementHead;
 
 /// Identifies a caller that waits for the agent's reply. The shell that performs the agent's
 /// effects chooses the number, and the agent returns it with the reply.
@@ -33,13 +33,13 @@ pub struct AgentInput {
 pub struct LocalView {
     /// The promises to registries as they are on disk. Some may have lapsed: see
     /// [`Self::binding_promises`].
-    pub stored_promises: RegistryPromises,
+    pub stored_promises: PromisesToRegistry,
     /// The authority whose directives this node has obeyed.
-    pub mandate: AuthorityMandate,
+    pub last_obeyed_authority: LastObeyedAuthority,
     /// The highest generation of any authority that has signed a record in the chain.
-    pub highest_generation_in_chain: u64,
+    pub chain_authority_generation: u64,
     /// The last block of the chain.
-    pub head: StatedHead,
+    pub head: SealStatementHead,
     /// The validators of the next block.
     pub validators: Arc<ValidatorSet>,
     /// The validator sets of the most recent epochs, including the epoch in force.
@@ -47,12 +47,12 @@ pub struct LocalView {
     /// The newest recovery record in the chain.
     pub newest_recovery_record: Option<Arc<SignedRecord>>,
     /// The draft that this node has staged.
-    pub staged_draft: Option<StagedDraft>,
+    pub staged_draft: Option<StagedRecoveryDraft>,
     /// The block that the staged draft adopts, unless the chain already contains it.
     pub staged_adopted_block: Option<Bytes>,
     /// Why this volume must not vote, if the shell has found a reason. The driver reports the
     /// reasons that it finds in the consensus log separately.
-    pub volume_unfitness: Option<Unfitness>,
+    pub volume_unfit_reason: Option<UnfitToVoteReason>,
     /// Whether the data directory has vanished. The node keeps voting, but cannot promise anything
     /// that must outlast its process.
     pub is_data_lost: bool,
@@ -62,12 +62,12 @@ pub struct LocalView {
     pub params: ParamsSchedule,
     /// Whether permissions are enabled, and their administrators have not agreed that a record may
     /// replace them.
-    pub has_fixed_administrators: bool,
+    pub admins_forbid_replacement: bool,
     /// The connected peers whose status is known.
     pub connected_peers: Vec<ConnectedPeer>,
     /// The peers that closed a working connection and that no redial has reached, each with the
     /// time since the close. A connection that timed out does not count as closed.
-    pub closed_connections: Vec<(PublicKey, Duration)>,
+    pub time_since_close_by_peer: Vec<(PublicKey, Duration)>,
     /// The time since the process started.
     pub uptime: Duration,
     /// The time since votes last decided a block in this process.
@@ -80,13 +80,13 @@ impl LocalView {
     /// A takeover is judged by the generation of the mandate alone, not by this one. Otherwise a
     /// record that becomes final in the meantime could vouch for another authority's directive.
     pub fn obeyed_generation(&self) -> u64 {
-        self.mandate
+        self.last_obeyed_authority
             .lowest_obeyed_generation(&self.validators, self.head_certificate_epoch())
-            .max(self.highest_generation_in_chain)
+            .max(self.chain_authority_generation)
     }
 
     /// Returns the stored promises without those that have lapsed.
-    pub fn binding_promises(&self) -> RegistryPromises {
+    pub fn binding_promises(&self) -> PromisesToRegistry {
         self.stored_promises
             .still_binding(&self.validators, self.head_certificate_epoch())
     }

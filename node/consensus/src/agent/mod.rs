@@ -56,7 +56,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     ChainRef, Hash, KeyPair, PublicKey, SignedRecord,
-    recovery::{EpochHandover, PromiseRefusal, RegistryPromises, RegistryStart, SignedSealNote},
+    recovery::{EpochHandover, PromiseRefusal, PromisesToRegistry, RegistryStart, SignedSealNote},
 };
 use bytes::Bytes;
 
@@ -64,7 +64,9 @@ pub(crate) use self::survivor::{SealVetoTiming, unfitness};
 pub use self::{
     effect::{AgentEffect, AuthorityFault, GossipJudgement},
     input::{ActivationOutcome, AgentEvent, AgentInput, ConnectedPeer, LocalView, ReplyTicket},
-    outcome::{DirectiveAnswer, DirectiveError, DirectiveResendKind, DirectiveSuccess, Unfitness},
+    outcome::{
+        DirectiveAnswer, DirectiveError, DirectiveResendKind, DirectiveSuccess, UnfitToVoteReason,
+    },
 };
 use self::{relay::ResendSchedule, task::SingleTaskSlot, turn::AgentTurn};
 use crate::{
@@ -78,9 +80,9 @@ pub struct AgentConfig {
     /// must not vote with it.
     pub identity: KeyPair,
     /// The chain's rules for changes of the validator set.
-    pub seat_rules: SeatChangeRules,
+    pub seat_change_rules: SeatChangeRules,
     /// Returns the planned record that an encoded block carries, if there is one.
-    pub planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
+    pub read_planned_record_from_block: fn(&[u8]) -> Option<SignedRecord>,
 }
 
 impl AgentConfig {
@@ -94,15 +96,23 @@ impl AgentConfig {
         node_view: &LocalView,
         starts: &[RegistryStart],
         take_over: bool,
-    ) -> Result<RegistryPromises, PromiseRefusal> {
+    ) -> Result<PromisesToRegistry, PromiseRefusal> {
         let promises = node_view.binding_promises();
 
         // The rules for accepting a registry depend on who can replace its authority key: the
         // holders of offline keys, the owners (if they have a charter that allows it), or nobody.
-        if self.seat_rules.authorities.offline_keys.is_some() {
-            promises.accept_registry_with_offline_keys(node_view.mandate, starts, take_over)
+        if self.seat_change_rules.authorities.offline_keys.is_some() {
+            promises.accept_registry_with_offline_keys(
+                node_view.last_obeyed_authority,
+                starts,
+                take_over,
+            )
         } else if node_view.validators.charter().is_some() {
-            promises.accept_registry_under_mandate(node_view.mandate, starts, take_over)
+            promises.accept_registry_under_mandate(
+                node_view.last_obeyed_authority,
+                starts,
+                take_over,
+            )
         } else {
             promises.accept_registry(starts, take_over)
         }
@@ -141,10 +151,10 @@ impl Agent {
         let has_pending_record = pending.newest().is_some();
         if has_pending_record {
             self.resend_schedule
-                .review_pending_at
-                .min(self.resend_schedule.check_peers_at)
+                .review_pending_records_at
+                .min(self.resend_schedule.check_peers_for_record_at)
         } else {
-            self.resend_schedule.check_peers_at
+            self.resend_schedule.check_peers_for_record_at
         }
     }
 
@@ -184,8 +194,8 @@ pub(crate) fn locked_or_staged_block(
     hash: Hash,
 ) -> Option<Bytes> {
     if let Some(lock) = driver.lock()
-        && lock.block == hash
-        && let Some(bytes) = lock.bytes
+        && lock.block_hash == hash
+        && let Some(bytes) = lock.block_bytes
     {
         return Some(bytes);
     }
@@ -203,7 +213,7 @@ pub fn highest_seals_in<'a>(
     for signed in handovers.flat_map(|handover| &handover.seal_statements) {
         let seal = signed.seal_note();
         let highest = highest_seals.entry(signed.statement.author).or_insert(seal);
-        if seal.epoch > highest.epoch {
+        if seal.sealed_epoch > highest.sealed_epoch {
             *highest = seal;
         }
     }

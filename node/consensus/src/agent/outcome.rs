@@ -16,7 +16,7 @@ pub struct DirectiveAnswer {
     /// What the node has done, or why it has not carried out the directive.
     pub outcome: Result<DirectiveSuccess, DirectiveError>,
     /// The node's promises, seal and staged draft, if the directive was about a recovery.
-    pub recovery: Option<Box<RecoveryAnswer>>,
+    pub recovery_answer: Option<Box<RecoveryAnswer>>,
 }
 
 /// What a node has done for a directive that it accepted.
@@ -88,7 +88,7 @@ pub enum DirectiveError {
     },
     /// The node is unfit, so it may not know everything that its key has signed.
     #[error("this node does not count as a survivor: {0}")]
-    Unfit(Unfitness),
+    Unfit(UnfitToVoteReason),
     /// The data directory has vanished, so nothing that the node writes would outlast its process.
     #[error("this node does not count as a survivor: its data directory has vanished")]
     DataLost,
@@ -187,7 +187,7 @@ impl DirectiveError {
 
 /// Why a node must not vote with its volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfitness {
+pub enum UnfitToVoteReason {
     /// The consensus log is missing, so the node does not know what it has signed.
     #[error(
         "the consensus log, its seal or the promises to the registry are missing, or belong to another volume"
@@ -224,7 +224,7 @@ pub enum Unfitness {
     Hung,
 }
 
-impl Unfitness {
+impl UnfitToVoteReason {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {

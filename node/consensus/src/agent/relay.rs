@@ -27,20 +27,20 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct ResendSchedule {
     /// When to send the pending records again.
-    pub(super) resend_pending_at: Now,
+    pub(super) resend_pending_records_at: Now,
     /// When to judge the pending records again. This is never later than their next send, so one
     /// wake-up serves both deadlines.
-    pub(super) review_pending_at: Now,
+    pub(super) review_pending_records_at: Now,
     /// When to check whether a peer lacks the recovery record in force.
-    pub(super) check_peers_at: Now,
+    pub(super) check_peers_for_record_at: Now,
 }
 
 impl Default for ResendSchedule {
     fn default() -> Self {
         Self {
-            resend_pending_at: Now::MAX,
-            review_pending_at: Now::MAX,
-            check_peers_at: FIRST_CHECK_DELAY,
+            resend_pending_records_at: Now::MAX,
+            review_pending_records_at: Now::MAX,
+            check_peers_for_record_at: FIRST_CHECK_DELAY,
         }
     }
 }
@@ -48,26 +48,26 @@ impl Default for ResendSchedule {
 impl ResendSchedule {
     /// Schedules the next send of the pending records, and their next review.
     pub(super) fn schedule_pending_resend(&mut self, now: Now) {
-        self.resend_pending_at = now + RESEND_INTERVAL;
+        self.resend_pending_records_at = now + RESEND_INTERVAL;
         self.schedule_pending_review(now);
     }
 
     /// Schedules the next review of the pending records.
     pub(super) fn schedule_pending_review(&mut self, now: Now) {
-        self.review_pending_at = self.resend_pending_at.min(now + REVIEW_INTERVAL);
+        self.review_pending_records_at = self.resend_pending_records_at.min(now + REVIEW_INTERVAL);
     }
 
     /// Schedules the next check whether a peer lacks the recovery record in force.
     pub(super) fn schedule_peer_check(&mut self, now: Now) {
-        self.check_peers_at = now + RESEND_INTERVAL;
+        self.check_peers_for_record_at = now + RESEND_INTERVAL;
     }
 
     /// Brings all deadlines forward, so that a peer that has just connected gets the records soon.
     pub(super) fn on_peer_connected(&mut self, now: Now) {
         let subscribed_at = now + SUBSCRIPTION_DELAY;
-        self.resend_pending_at = self.resend_pending_at.min(subscribed_at);
-        self.review_pending_at = self.review_pending_at.min(subscribed_at);
-        self.check_peers_at = self.check_peers_at.min(subscribed_at);
+        self.resend_pending_records_at = self.resend_pending_records_at.min(subscribed_at);
+        self.review_pending_records_at = self.review_pending_records_at.min(subscribed_at);
+        self.check_peers_for_record_at = self.check_peers_for_record_at.min(subscribed_at);
     }
 }
 

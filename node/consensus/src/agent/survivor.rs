@@ -7,7 +7,7 @@ use axolotl_common::{
     ChainRef, Epoch, KeyPair, SignedRecord,
     membership::leaves_room_for_recovery,
     recovery::{
-        Ballot, InvalidRecord, RecordRejection, RegistryPromises, SealStatement, SealVetoInputs,
+        Ballot, InvalidRecord, PromisesToRegistry, RecordRejection, SealStatement, SealVetoInputs,
         SealVetoReason, SignedSealStatement, veto,
     },
     registry_api::{Notice, SealPreview},
@@ -16,35 +16,37 @@ use axolotl_common::{
 
 use super::{
     input::LocalView,
-    outcome::{DirectiveError, Unfitness},
+    outcome::{DirectiveError, UnfitToVoteReason},
 };
 use crate::{amnesia::LossEvidence, driver::Driver, effect::Effect, mutant};
 
 /// Returns why this node's consensus log or volume keeps it from voting, as far as the driver
 /// knows.
-pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
+pub(crate) fn unfitness(driver: &Driver) -> Option<UnfitToVoteReason> {
     if driver.is_old_copy() {
-        return Some(Unfitness::OldCopy);
+        return Some(UnfitToVoteReason::OldCopy);
     }
 
     if driver.is_unfit() {
         if let Some(epoch) = driver.lost_seal_epoch() {
-            return Some(Unfitness::LostSeal(epoch));
+            return Some(UnfitToVoteReason::LostSeal(epoch));
         }
         return driver.amnesia().lost_votes.map(|loss| match loss.evidence {
-            LossEvidence::ShortLog | LossEvidence::Hole => Unfitness::DamagedLog,
-            LossEvidence::Vote => Unfitness::LostVote,
+            LossEvidence::ShortLog | LossEvidence::Hole => UnfitToVoteReason::DamagedLog,
+            LossEvidence::Vote => UnfitToVoteReason::LostVote,
         });
     }
 
-    driver.mismatched_volume().map(Unfitness::OtherVolume)
+    driver
+        .mismatched_volume()
+        .map(UnfitToVoteReason::OtherVolume)
 }
 
 /// The inputs of the veto that come from the genesis and the validators' heartbeats.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SealVetoTiming {
     /// How long after the chain's last sign of life this node refuses to seal.
-    pub(crate) duration: Duration,
+    pub(crate) veto_period: Duration,
     /// The time since this node last had heartbeats from a quorum that may vote.
     pub(crate) time_since_quorum_heartbeats: Option<Duration>,
 }
@@ -56,14 +58,14 @@ pub(super) struct SealHandler<'a> {
     pub(super) chain: &'a ChainRef,
     pub(super) identity: &'a KeyPair,
     /// Returns the planned record that an encoded block carries, if there is one.
-    pub(super) planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
+    pub(super) read_planned_record_from_block: fn(&[u8]) -> Option<SignedRecord>,
     pub(super) veto_timing: SealVetoTiming,
 }
 
 impl SealHandler<'_> {
     /// Returns why this node must not vote, whether the shell or the driver found the reason.
-    fn unfitness(&self) -> Option<Unfitness> {
-        let found_by_shell = self.node_view.volume_unfitness.clone();
+    fn unfitness(&self) -> Option<UnfitToVoteReason> {
+        let found_by_shell = self.node_view.volume_unfit_reason.clone();
         found_by_shell.or_else(|| unfitness(self.driver))
     }
 
@@ -76,7 +78,7 @@ impl SealHandler<'_> {
     /// or a dry run of that directive, and that the node's data is intact enough for a recovery.
     pub(super) fn check_may_obey(
         &self,
-        promises: &RegistryPromises,
+        promises: &PromisesToRegistry,
         ballot: &Ballot,
         epoch: Epoch,
     ) -> Result<(), DirectiveError> {
@@ -125,7 +127,7 @@ impl SealHandler<'_> {
 
         Ok(SealPreview {
             statement: self.statement(ballot, epoch)?,
-            veto: veto.map(|why| Notice::new(why.code(), why)),
+            seal_refusal_reason: veto.map(|why| Notice::new(why.code(), why)),
         })
     }
 
@@ -191,7 +193,8 @@ impl SealHandler<'_> {
         let already_sealed = self.driver.sealed_epoch();
         let stated_epoch = already_sealed.map_or(epoch, |sealed| sealed.max(epoch));
         let head = self.node_view.head.clone();
-        let record_number_in = |block: &[u8]| Some((self.planned_record_in)(block)?.record.number);
+        let record_number_in =
+            |block: &[u8]| Some((self.read_planned_record_from_block)(block)?.record.number);
 
         self.driver
             .statement(stated_epoch, ballot, head, record_number_in)
@@ -225,7 +228,7 @@ impl SealHandler<'_> {
             uptime: self.node_view.uptime,
             since_last_decision: self.node_view.time_since_last_decision,
             since_quorum_heartbeats: self.veto_timing.time_since_quorum_heartbeats,
-            veto_period: self.veto_timing.duration,
+            veto_period: self.veto_timing.veto_period,
             reachable_unsealed_validators: voting_peers + usize::from(this_node_votes),
             quorum: validators.quorum(),
         })

@@ -73,7 +73,9 @@ impl AgentTaskKind {
     /// Returns the hash of the record's base, if the record adopts that block from a lock.
     fn adopted_block_hash(&self) -> Option<Hash> {
         let handover = self.record().handover.as_deref()?;
-        handover.is_base_adopted.then_some(handover.base_block_hash)
+        handover
+            .finalizes_locked_base_block
+            .then_some(handover.base_block_hash)
     }
 
     /// Returns the nodes that should hold the adopted block, the one that the recovery makes final.
@@ -85,7 +87,7 @@ impl AgentTaskKind {
             } => holders.clone(),
             // A node acknowledges a draft only after it has stored both the draft and the block.
             Self::Activate { record, .. } => record
-                .acknowledgements
+                .draft_acknowledgements
                 .iter()
                 .map(|acknowledgement| acknowledgement.member)
                 .collect(),
@@ -96,7 +98,7 @@ impl AgentTaskKind {
 #[derive(Debug)]
 struct RunningTask {
     id: u64,
-    work: AgentTaskKind,
+    kind: AgentTaskKind,
     /// Whether an attempt has been given the adopted block. The block is fetched at most once.
     has_adopted_block: bool,
     started_at: Now,
@@ -138,7 +140,7 @@ impl SingleTaskSlot {
         self.last_task_id += 1;
         let task = RunningTask {
             id: self.last_task_id,
-            work,
+            kind: work,
             has_adopted_block: adopted_block.is_some(),
             started_at: now,
         };
@@ -164,21 +166,21 @@ impl SingleTaskSlot {
             record_base_height: base,
             local_head_height: head,
         }) = &outcome
-            && let Some(block_hash) = task.work.adopted_block_hash()
+            && let Some(block_hash) = task.kind.adopted_block_hash()
             && *base == head.next()
             && !task.has_adopted_block
         {
             let fetch = AgentEffect::FetchBlock {
                 task_id,
                 block_hash,
-                peers_with_block: task.work.adopted_block_holders(),
+                peers_with_block: task.kind.adopted_block_holders(),
                 time_left: task.time_left(now),
             };
             self.running_task = Some(task);
             return Some(NextTaskStep::FetchBlock(fetch));
         }
 
-        Some(NextTaskStep::TaskEnded(task.work, outcome))
+        Some(NextTaskStep::TaskEnded(task.kind, outcome))
     }
 
     /// Returns the effect of the second attempt, with the block that a peer sent. Returns `None` if
@@ -201,7 +203,7 @@ impl SingleTaskSlot {
     /// Ends a task early and returns its work, or `None` if the task has already ended.
     pub(super) fn abandon(&mut self, task_id: u64) -> Option<AgentTaskKind> {
         let task = self.running_task.take_if(|task| task.id == task_id)?;
-        Some(task.work)
+        Some(task.kind)
     }
 }
 
@@ -215,7 +217,7 @@ impl RunningTask {
     fn attempt(&self, now: Now, adopted_block: Option<Bytes>) -> AgentEffect {
         let time_left = self.time_left(now);
 
-        match &self.work {
+        match &self.kind {
             AgentTaskKind::Stage { ballot, draft, .. } => AgentEffect::StageDraft {
                 task_id: self.id,
                 ballot: *ballot,

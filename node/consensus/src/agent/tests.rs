@@ -9,16 +9,16 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{
         AcknowledgementFault, Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord,
-        RecordRejection, RecoveryDraftError, RecoveryObstacle, RegistryPromises, RegistryStart,
+        PromisesToRegistry, RecordRejection, RecoveryDraftError, RecoveryObstacle, RegistryStart,
         StartId,
     },
-    registry_api::{Directive, StagedDraft},
+    registry_api::{Directive, StagedRecoveryDraft},
 };
 
 use super::*;
 use crate::{
     Validator,
-    driver::StatedHead,
+    driver::SealStatementHead,
     input::{ConsensusConfig, HeightStart, Input},
     log_record::{LogEntry, LogRecord},
     proposer::LeaderTerms,
@@ -40,7 +40,7 @@ fn start(id: u8) -> RegistryStart {
 
 fn ballot(attempt: u64) -> Ballot {
     Ballot {
-        start: start(1),
+        registry_start: start(1),
         attempt,
     }
 }
@@ -49,9 +49,9 @@ fn height_start(height: u64) -> HeightStart {
     HeightStart {
         height: Height(height),
         validators: Arc::new(set(EPOCH.0, &[1, 2, 3, 4])),
-        limits: None,
+        consensus_params: None,
         parent_builder: None,
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     }
@@ -72,57 +72,57 @@ impl Bench {
             incarnation: 1,
             timing: ConsensusTiming::default(),
             leader_terms: LeaderTerms {
-                origin: Origin::ZERO,
+                genesis_height: Origin::ZERO,
                 term_blocks: 1_000,
                 min_term_blocks: None,
             },
             max_block_bytes: 1_000,
-            read_summary: |_| None,
+            read_block_summary: |_| None,
         };
         let agent = AgentConfig {
             identity: key(1),
-            seat_rules: SeatChangeRules {
+            seat_change_rules: SeatChangeRules {
                 authorities: GenesisAuthorities {
                     first_authority_key: Some(key(99).public()),
                     offline_keys: None,
                 },
-                change_delay: Duration::ZERO,
+                unapproved_change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
-                newest_fork: Fork::NEWEST,
+                newest_supported_fork: Fork::NEWEST,
                 ..SeatChangeRules::default()
             },
-            planned_record_in: |_| None,
+            read_planned_record_from_block: |_| None,
         };
         let validators = Arc::new(set(EPOCH.0, &[1, 2, 3, 4]));
         let mut validator = Validator::new(config, agent);
         validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = LocalView {
-            stored_promises: RegistryPromises {
-                accepted_start: Some(start(1)),
+            stored_promises: PromisesToRegistry {
+                accepted_registry_start: Some(start(1)),
                 authority_generation: 0,
                 promised_ballot: Some(ballot(2)),
                 provisional_appointment: None,
             },
-            mandate: axolotl_common::AuthorityMandate::default(),
+            last_obeyed_authority: axolotl_common::LastObeyedAuthority::default(),
             validator_sets: Arc::new([(EPOCH, (*validators).clone())].into()),
-            has_fixed_administrators: false,
-            highest_generation_in_chain: 0,
-            head: StatedHead {
+            admins_forbid_replacement: false,
+            chain_authority_generation: 0,
+            head: SealStatementHead {
                 height: Height(4),
                 hash: Hash([4; 32]),
                 certificate: None,
-                governing_epoch: EPOCH,
+                epoch_of_next_block: EPOCH,
             },
             validators,
             newest_recovery_record: None,
             staged_draft: None,
             staged_adopted_block: None,
-            volume_unfitness: None,
+            volume_unfit_reason: None,
             is_data_lost: false,
             forks: ForkSchedule::default(),
             params: axolotl_common::ParamsSchedule::default(),
             connected_peers: Vec::new(),
-            closed_connections: Vec::new(),
+            time_since_close_by_peer: Vec::new(),
             uptime: MINUTE,
             time_since_last_decision: None,
         };
@@ -173,7 +173,7 @@ fn record(bench: &Bench, adopted: bool) -> EpochRecord {
             ballot: ballot(3),
             seal_statements: Vec::new(),
             base_block_hash: Hash([if adopted { 5 } else { 4 }; 32]),
-            is_base_adopted: adopted,
+            finalizes_locked_base_block: adopted,
         })),
         ownership: None,
     }
@@ -234,7 +234,7 @@ fn a_node_that_refuses_a_directive_neither_promises_its_ballot_nor_seals_the_epo
         }),
         (
             "other_start",
-            |b| b.sees.stored_promises.accepted_start = Some(start(2)),
+            |b| b.sees.stored_promises.accepted_registry_start = Some(start(2)),
             &seal(3),
         ),
         (
@@ -244,7 +244,7 @@ fn a_node_that_refuses_a_directive_neither_promises_its_ballot_nor_seals_the_epo
         ),
         (
             "unfit_damaged_log",
-            |b| b.sees.volume_unfitness = Some(Unfitness::DamagedLog),
+            |b| b.sees.volume_unfit_reason = Some(UnfitToVoteReason::DamagedLog),
             &seal(3),
         ),
         (
@@ -337,13 +337,13 @@ fn a_node_stores_the_ballot_and_its_seal_durably_before_it_answers_a_seal_direct
     let Some(AgentEffect::AnswerDirective { answer, .. }) = agent_effects(effects).pop() else {
         panic!("no answer");
     };
-    let said = answer.recovery.unwrap();
+    let said = answer.recovery_answer.unwrap();
     assert_eq!(
         (said.promised_ballot, said.sealed_epoch),
         (Some(ballot(3)), Some(EPOCH))
     );
     let sets = [(EPOCH, (*bench.sees.validators).clone())].into();
-    assert_eq!(said.statement.unwrap().check(&chain(), &sets), Ok(()));
+    assert_eq!(said.seal_statement.unwrap().check(&chain(), &sets), Ok(()));
 }
 
 #[test]
@@ -463,7 +463,7 @@ fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
             panic!("{begun:?}");
         };
         bench.sees.stored_promises.promised_ballot = Some(ballot(promised));
-        bench.sees.staged_draft = Some(StagedDraft {
+        bench.sees.staged_draft = Some(StagedRecoveryDraft {
             ballot: ballot(3),
             draft: Box::new(draft),
         });
@@ -517,12 +517,12 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
     let approvals =
         vec![Approval::new(&chain(), &ApprovableDecision::Record { hash }, &key(2)); 17];
     let mut padded = [genuine.clone(), genuine.clone(), genuine];
-    padded[0].acknowledgements =
+    padded[0].draft_acknowledgements =
         vec![DraftAcknowledgement::new(&chain(), ballot(3), &hash, &key(2)); 9];
     padded[1].approvals.clone_from(&approvals);
     padded[2].appointment = Some(Box::new(Appointment {
-        generation: 1,
-        key: key(99).public(),
+        authority_generation: 1,
+        authority_key: key(99).public(),
         approvals: vec![approvals[0]; 16 + 64 + 1],
     }));
     for record in padded.map(Box::new) {
@@ -639,13 +639,13 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
             min_block_interval_ms: 0,
             empty_block_interval_ms,
             max_block_bytes: 1_000,
-            fixed_fee_gas_limit: None,
+            gas_limit_if_fee_is_fixed: None,
         });
         let now = MINUTE * height as u32;
         bench.validator.step(
             now,
             Input::BeginHeight(HeightStart {
-                limits,
+                consensus_params: limits,
                 ..height_start(height)
             }),
         );

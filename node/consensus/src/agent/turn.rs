@@ -8,8 +8,8 @@ use axolotl_common::{
     Authority, ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
     membership::RecordKind,
     recovery::{
-        Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord, RecordRejection,
-        RegistryPromises, RegistryStart,
+        Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord, PromisesToRegistry,
+        RecordRejection, RegistryStart,
     },
     registry_api::{Directive, RecoveryAnswer},
 };
@@ -30,7 +30,7 @@ mod planned;
 pub(super) struct AgentTurn<'a> {
     pub(super) now: Now,
     /// The promises that bind this node, including those that this turn has made so far.
-    pub(super) promises: RegistryPromises,
+    pub(super) promises: PromisesToRegistry,
     pub(super) node_view: &'a LocalView,
     pub(super) config: &'a AgentConfig,
     pub(super) chain: &'a ChainRef,
@@ -97,7 +97,7 @@ impl AgentTurn<'_> {
             node_view: self.node_view,
             chain: self.chain,
             identity: &self.config.identity,
-            planned_record_in: self.config.planned_record_in,
+            read_planned_record_from_block: self.config.read_planned_record_from_block,
             veto_timing: self.veto_timing,
         };
         (handler, &mut self.effects)
@@ -184,20 +184,22 @@ impl AgentTurn<'_> {
         directive_epoch: Option<Epoch>,
         outcome: Result<DirectiveSuccess, DirectiveError>,
     ) {
-        recovery.newest_registry_start = self.promises.accepted_start;
+        recovery.newest_registry_start = self.promises.accepted_registry_start;
         recovery.authority_generation = self.promises.authority_generation;
         recovery.promised_ballot = self.promises.promised_ballot;
         recovery.sealed_epoch = self.driver.sealed_epoch();
-        recovery.staged.clone_from(&self.node_view.staged_draft);
+        recovery
+            .staged_draft
+            .clone_from(&self.node_view.staged_draft);
 
         // The node's statement names the block that it is locked on, and only the epoch number of a
         // validator change in that block. Attach the whole record of that change, which the
         // registry needs if the recovery makes the block final.
-        let has_statement = recovery.seal_preview.is_some() || recovery.statement.is_some();
+        let has_statement = recovery.seal_preview.is_some() || recovery.seal_statement.is_some();
         if has_statement {
-            let locked_block = self.driver.lock().and_then(|lock| lock.bytes);
+            let locked_block = self.driver.lock().and_then(|lock| lock.block_bytes);
             let locked_record =
-                locked_block.and_then(|block| (self.config.planned_record_in)(&block));
+                locked_block.and_then(|block| (self.config.read_planned_record_from_block)(&block));
             recovery.record_in_locked_block = locked_record.map(Box::new);
         }
 
@@ -206,7 +208,7 @@ impl AgentTurn<'_> {
         if let Some(newest) = &self.node_view.newest_recovery_record
             && directive_epoch.is_none_or(|epoch| newest.record.number > epoch)
         {
-            recovery.record = Some(Box::new(SignedRecord::clone(newest)));
+            recovery.newer_epoch_record = Some(Box::new(SignedRecord::clone(newest)));
         }
 
         if let Err(why) = &outcome {
@@ -223,7 +225,10 @@ impl AgentTurn<'_> {
     ) {
         self.emit(AgentEffect::AnswerDirective {
             ticket,
-            answer: Box::new(DirectiveAnswer { outcome, recovery }),
+            answer: Box::new(DirectiveAnswer {
+                outcome,
+                recovery_answer: recovery,
+            }),
         });
     }
 
@@ -233,7 +238,7 @@ impl AgentTurn<'_> {
     fn check_may_stop(&self) -> Result<DirectiveSuccess, DirectiveError> {
         let own_key = self.config.identity.public();
         let validators = &self.node_view.validators;
-        let authorities = &self.config.seat_rules.authorities;
+        let authorities = &self.config.seat_change_rules.authorities;
 
         if authorities.may_stop(&own_key, validators) || mutant!(ValidatorStopped) {
             Ok(DirectiveSuccess::ShuttingDown)
@@ -244,7 +249,7 @@ impl AgentTurn<'_> {
 
     /// Replaces the node's promises, which say which registry and recovery attempt it obeys, and
     /// has them stored before any later effect is performed.
-    fn persist_promises(&mut self, promises: RegistryPromises) {
+    fn persist_promises(&mut self, promises: PromisesToRegistry) {
         // The promises in memory may differ from those on disk, which can still name a registry
         // whose appointment has lapsed. So skip the write only if the new ones equal both.
         let is_unchanged = promises == self.promises && promises == self.node_view.stored_promises;
@@ -311,7 +316,7 @@ impl AgentTurn<'_> {
 
         let (mut handler, effects) = self.seal_handler();
         let statement = handler.seal(ballot, epoch, is_forced, effects)?;
-        recovery.statement = Some(Box::new(statement));
+        recovery.seal_statement = Some(Box::new(statement));
         Ok(DirectiveSuccess::Sealed(epoch))
     }
 
@@ -467,7 +472,7 @@ impl AgentTurn<'_> {
         let draft_hash = draft.hash(self.chain);
         let acknowledgement =
             DraftAcknowledgement::new(self.chain, ballot, &draft_hash, &self.config.identity);
-        recovery.acknowledgement = Some(acknowledgement);
+        recovery.draft_acknowledgement = Some(acknowledgement);
         Ok(DirectiveSuccess::Staged(draft.number))
     }
 
@@ -610,7 +615,7 @@ impl AgentTurn<'_> {
 
     /// Returns the authority that signed the record, if it is an authority of this chain.
     fn signing_authority(&self, signed: &SignedRecord) -> Option<Authority> {
-        let authorities = &self.config.seat_rules.authorities;
+        let authorities = &self.config.seat_change_rules.authorities;
         authorities.signer_among(self.chain, &self.node_view.validator_sets, signed)
     }
 
@@ -623,7 +628,12 @@ impl AgentTurn<'_> {
     /// record takes force only by an operator's command, or with the blocks of its epoch.
     fn is_restart_by_authority_alone(&self, signed: &SignedRecord) -> bool {
         signed.record.kind == RecordKind::Restart
-            && self.config.seat_rules.authorities.offline_keys.is_none()
+            && self
+                .config
+                .seat_change_rules
+                .authorities
+                .offline_keys
+                .is_none()
             && signed.record.base_height >= self.node_view.head.height
             && !mutant!(RestartAlone)
     }
@@ -659,12 +669,12 @@ impl AgentTurn<'_> {
 
     /// Sends the records that are due to be sent again, and schedules the next wake-up.
     fn on_wake(&mut self) {
-        if self.resend_schedule.resend_pending_at <= self.now {
+        if self.resend_schedule.resend_pending_records_at <= self.now {
             self.gossip_pending_records();
         }
         self.resend_schedule.schedule_pending_review(self.now);
 
-        if self.resend_schedule.check_peers_at <= self.now {
+        if self.resend_schedule.check_peers_for_record_at <= self.now {
             self.resend_schedule.schedule_peer_check(self.now);
             if self.any_peer_lacks_recovery_in_force() {
                 self.gossip_recovery_in_force();
@@ -691,7 +701,7 @@ impl AgentTurn<'_> {
             .pending_records
             .all()
             .iter()
-            .map(|pending| Arc::clone(&pending.signed))
+            .map(|pending| Arc::clone(&pending.signed_record))
             .collect();
         for record in records {
             self.emit(AgentEffect::GossipRecord(record));
@@ -733,9 +743,9 @@ fn last_epoch_ended_by(draft: &EpochRecord) -> Epoch {
 
 /// Returns promises that let this ballot pass, whatever the node has really promised. Only the
 /// mutant that disables fencing uses them.
-fn promises_that_admit(ballot: &Ballot) -> RegistryPromises {
-    RegistryPromises {
-        accepted_start: Some(ballot.start),
-        ..RegistryPromises::default()
+fn promises_that_admit(ballot: &Ballot) -> PromisesToRegistry {
+    PromisesToRegistry {
+        accepted_registry_start: Some(ballot.registry_start),
+        ..PromisesToRegistry::default()
     }
 }

@@ -13,7 +13,7 @@ fn vote(epoch: u64, height: u64, round: u32, kind: VoteKind, block: u8) -> Signe
             height: Height(height),
             round: Round(round),
             kind,
-            block: Some(Hash([block; 32])),
+            block_hash: Some(Hash([block; 32])),
             validator: key(1).public(),
         },
         signature: Signature([0; 64]),
@@ -41,7 +41,7 @@ fn an_own_vote_counts_as_lost_if_it_is_above_or_contradicts_the_last_logged_vote
 
         assert_eq!(
             OwnVoteLogRange {
-                complete_from: base,
+                must_hold_votes_from: base,
                 highest_own_vote: own
             }
             .lacks(&seen),
@@ -89,16 +89,16 @@ fn start(height: u64, members: &[u8]) -> HeightStart {
     HeightStart {
         height: Height(height),
         validators: set(0, members).into(),
-        limits: None,
+        consensus_params: None,
         parent_builder: None,
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     }
 }
 
-fn blank(from: u8, head: u64, is_unfit: bool) -> AmnesiaAnswer {
-    AmnesiaAnswer {
+fn blank(from: u8, head: u64, is_unfit: bool) -> AmnesiaCheckAnswer {
+    AmnesiaCheckAnswer {
         from: key(from).public(),
         highest_vote: None,
         head_height: Height(head),
@@ -107,12 +107,12 @@ fn blank(from: u8, head: u64, is_unfit: bool) -> AmnesiaAnswer {
 }
 
 /// Lets the first of four enter a height, and gives it these answers.
-fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[AmnesiaAnswer]) -> bool {
+fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[AmnesiaCheckAnswer]) -> bool {
     let head = CommitCertificate {
         epoch: Epoch(0),
         height: Height(height - 1),
         round: Round(0),
-        block: Hash([1; 32]),
+        block_hash: Hash([1; 32]),
         signatures: Vec::new(),
     };
     check.note_head(Duration::ZERO, &head);

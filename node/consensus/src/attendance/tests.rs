@@ -17,7 +17,7 @@ fn vote(validator: u8, height: u64, block: Option<u8>) -> SignedVote {
             height: Height(height),
             round: Round(0),
             kind: VoteKind::Precommit,
-            block: block.map(|block| Hash([block; 32])),
+            block_hash: block.map(|block| Hash([block; 32])),
             validator: key(validator).public(),
         },
         signature: Signature([0; 64]),

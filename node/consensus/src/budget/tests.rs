@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn the_time_budget_for_building_halves_after_a_block_executes_too_slowly_and_recovers_gradually() {
     let ms = Duration::from_millis;
-    let mut budget = BuildBudget::new(&ConsensusTiming::default());
+    let mut budget = BlockBuildTimeBudget::new(&ConsensusTiming::default());
     assert_eq!(budget.in_round(Round(0)), ms(150));
     assert_eq!(budget.in_round(Round(1)), ms(75));
     assert_eq!(budget.in_round(Round(5)), ms(150) / 32);
@@ -34,7 +34,7 @@ fn the_time_budget_for_building_halves_after_a_block_executes_too_slowly_and_rec
 }
 
 fn millis_after(heights: &[FirstRoundOutcome]) -> u128 {
-    let mut budget = BuildBudget::new(&ConsensusTiming::default());
+    let mut budget = BlockBuildTimeBudget::new(&ConsensusTiming::default());
     for height in heights {
         budget.note_decided_height(*height);
     }

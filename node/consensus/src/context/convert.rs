@@ -71,7 +71,7 @@ pub(super) fn vote_to_core(signed: &SignedVote) -> CoreSignedVote {
         epoch: vote.epoch,
         height: CoreHeight(vote.height.0),
         round: round_to_core(Some(vote.round)),
-        value: value_to_core(vote.block),
+        value: value_to_core(vote.block_hash),
         kind: kind_to_core(vote.kind),
         validator: Addr(vote.validator),
     };
@@ -84,7 +84,7 @@ pub(super) fn unsigned_vote_from_core(vote: &CoreVote) -> Vote {
         height: Height(vote.height.0),
         round: round_or_zero(vote.round),
         kind: kind_from_core(vote.kind),
-        block: value_from_core(&vote.value),
+        block_hash: value_from_core(&vote.value),
         validator: vote.validator.0,
     }
 }
@@ -101,7 +101,7 @@ pub(super) fn proposal_to_core(signed: &SignedProposal) -> CoreSignedProposal {
         epoch,
         height,
         round,
-        block,
+        block_hash: block,
         valid_round,
         proposer,
     } = signed.proposal;
@@ -122,7 +122,7 @@ pub(super) fn unsigned_proposal_from_core(proposal: &CoreProposal) -> Proposal {
         epoch: proposal.epoch,
         height: Height(proposal.height.0),
         round: round_or_zero(proposal.round),
-        block: proposal.value.0,
+        block_hash: proposal.value.0,
         valid_round: round_from_core(proposal.valid_round),
         proposer: proposal.proposer.0,
     }
@@ -139,7 +139,7 @@ pub(super) fn polka_to_core(certificate: &PolkaCertificate) -> bft_types::PolkaC
     bft_types::PolkaCertificate {
         height: CoreHeight(certificate.height.0),
         round: round_to_core(Some(certificate.round)),
-        value_id: BlockId(certificate.block),
+        value_id: BlockId(certificate.block_hash),
         polka_signatures: certificate
             .signatures
             .iter()
@@ -156,7 +156,7 @@ pub(super) fn polka_from_core(
         epoch,
         height: Height(certificate.height.0),
         round: round_or_zero(certificate.round),
-        block: certificate.value_id.0,
+        block_hash: certificate.value_id.0,
         signatures: certificate
             .polka_signatures
             .iter()
@@ -175,7 +175,7 @@ pub(super) fn round_certificate_to_core(
     let round_signatures = certificate.signatures.iter().map(|vote| {
         bft_types::RoundSignature::new(
             kind_to_core(vote.kind),
-            value_to_core(vote.block),
+            value_to_core(vote.block_hash),
             Addr(vote.validator),
             vote.signature,
         )
@@ -202,7 +202,7 @@ pub(super) fn round_certificate_from_core(
         .iter()
         .map(|vote| RoundSignature {
             kind: kind_from_core(vote.vote_type),
-            block: value_from_core(&vote.value_id),
+            block_hash: value_from_core(&vote.value_id),
             validator: vote.address.0,
             signature: vote.signature,
         });
@@ -224,7 +224,7 @@ pub(super) fn commit_from_core(
         epoch,
         height: Height(certificate.height.0),
         round: round_or_zero(certificate.round),
-        block: certificate.value_id.0,
+        block_hash: certificate.value_id.0,
         signatures: certificate
             .commit_signatures
             .iter()
@@ -277,8 +277,8 @@ pub(super) fn entry_to_core(height: Height, entry: &LogEntry) -> Option<Input<Ct
                 round: round_to_core(Some(verdict.round)),
                 valid_round: round_to_core(verdict.valid_round),
                 proposer: Addr(verdict.proposer),
-                value: BlockId(verdict.block),
-                validity: Validity::from_bool(verdict.valid),
+                value: BlockId(verdict.block_hash),
+                validity: Validity::from_bool(verdict.is_valid),
             },
             ValueOrigin::Consensus,
         ),
@@ -300,8 +300,8 @@ pub(super) fn entry_from_core(epoch: Epoch, input: &Input<Ctx>) -> Option<LogEnt
             round: round_or_zero(value.round),
             valid_round: round_from_core(value.valid_round),
             proposer: value.proposer.0,
-            block: value.value.0,
-            valid: value.validity.is_valid(),
+            block_hash: value.value.0,
+            is_valid: value.validity.is_valid(),
         }),
         Input::TimeoutElapsed(timeout) => {
             let kind = match timeout.kind {

@@ -79,9 +79,9 @@ pub(crate) enum CoreEvent {
 #[derive(Clone, Debug)]
 pub(crate) struct CoreLock {
     pub(crate) round: Round,
-    pub(crate) block: Hash,
+    pub(crate) block_hash: Hash,
     /// The proof-of-lock: a quorum's prevotes for the block in that round.
-    pub(crate) proof: Option<PolkaCertificate>,
+    pub(crate) proof_of_lock: Option<PolkaCertificate>,
 }
 
 /// The Tendermint state machine of one height.
@@ -159,8 +159,8 @@ impl TendermintCore {
 
         Some(CoreLock {
             round: convert::round_or_zero(locked.round),
-            block: locked.value.0,
-            proof,
+            block_hash: locked.value.0,
+            proof_of_lock: proof,
         })
     }
 
@@ -221,7 +221,7 @@ impl TendermintCore {
     ) -> Result<Vec<CoreEvent>, FatalError> {
         let prevote_despite_lock = match &input {
             CoreInput::Entry(LogEntry::Verdict(verdict)) if mutant!(LockIgnored) => {
-                verdict.valid.then_some(verdict.block)
+                verdict.is_valid.then_some(verdict.block_hash)
             }
             _ => None,
         };
@@ -511,7 +511,7 @@ impl LibraryEffectHandler<'_> {
     /// gets a placeholder that fails verification.
     fn sign_vote(&mut self, mut vote: Vote) -> SignedVote {
         if vote.kind == VoteKind::Prevote {
-            vote.block = vote.block.or(self.prevote_despite_lock);
+            vote.block_hash = vote.block_hash.or(self.prevote_despite_lock);
         }
 
         let result = self.signer.sign_vote(vote);

@@ -71,14 +71,17 @@ impl Driver {
     /// Such a vote need not be relayed, because the other validators get it from its author. Any
     /// other vote may contradict one that its author sent to them, so they need a copy as evidence.
     pub fn is_vote_for_sole_proposal(&self, message: &Message) -> bool {
-        let (Payload::Vote(signed), Some(current)) = (&message.payload, &self.current) else {
+        let (Payload::Vote(signed), Some(current)) = (&message.payload, &self.current_height)
+        else {
             return false;
         };
         let vote = &signed.vote;
-        let Some(block) = vote.block else {
+        let Some(block) = vote.block_hash else {
             return false;
         };
-        if vote.height != current.start.height || current.bodies.get(&block).is_none() {
+        if vote.height != current.height_start.height
+            || current.proposed_bodies.get(&block).is_none()
+        {
             return false;
         }
 
@@ -111,11 +114,11 @@ impl Driver {
         &mut self,
         message: &Message,
     ) -> (Option<MessagePosition>, MessageAdmission) {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return (None, MessageAdmission::Ignore("no height in progress"));
         };
 
-        let own_position = (current.committee.epoch(), current.start.height);
+        let own_position = (current.committee.epoch(), current.height_start.height);
         let position = relative_position(own_position, (message.epoch(), message.height()));
         let admission = if requires_authentication(position, message) {
             self.authenticate(position, message)
@@ -127,7 +130,7 @@ impl Driver {
 
     /// Checks that a message of the current epoch is signed by that epoch's validators.
     fn authenticate(&mut self, position: MessagePosition, message: &Message) -> MessageAdmission {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return MessageAdmission::Ignore("no height in progress");
         };
         let committee = &current.committee;
@@ -201,7 +204,7 @@ impl Driver {
     /// Checks that a proposal of the current height is for a round near the current one, and that
     /// its proposer has not already signed two other blocks for that round.
     fn check_round_limits(&self, proposal: &Proposal) -> MessageAdmission {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return MessageAdmission::Accept;
         };
 
@@ -215,9 +218,9 @@ impl Driver {
             .proposed_hashes
             .get(&proposal.round)
             .is_none_or(|hashes| {
-                hashes.len() < MAX_BLOCKS_PER_ROUND || hashes.contains(&proposal.block)
+                hashes.len() < MAX_BLOCKS_PER_ROUND || hashes.contains(&proposal.block_hash)
             });
-        if !is_within_limit && !current.core.has_quorum_for(&proposal.block) {
+        if !is_within_limit && !current.core.has_quorum_for(&proposal.block_hash) {
             return MessageAdmission::Ignore("its proposer signed two other blocks of this round");
         }
 
@@ -232,14 +235,14 @@ impl Driver {
         bytes: &Bytes,
         is_current_height: bool,
     ) -> MessageAdmission {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return MessageAdmission::Ignore("no height in progress");
         };
         let current_round = current.core.round().unwrap_or_default();
 
         // An exact copy of an admitted proposal is not charged to the allowance. Otherwise any peer
         // could use up the allowance of an honest proposer by replaying its proposals.
-        let known_body = current.bodies.get(&proposal.block);
+        let known_body = current.proposed_bodies.get(&proposal.block_hash);
         let is_duplicate = is_current_height
             && current
                 .proposals_in_core
@@ -254,14 +257,15 @@ impl Driver {
         // a height with a higher limit.
         let is_oversized = bytes.len() > self.config.max_block_bytes;
         let may_fit_another_limit =
-            !is_current_height || bytes.len() <= self.highest_max_block_bytes;
+            !is_current_height || bytes.len() <= self.largest_block_size_limit_seen;
         if is_oversized && may_fit_another_limit {
             return MessageAdmission::Ignore("larger than the limit of this node's height");
         }
 
         // Charge the allowance, unless the block is needed now or its hash is already cached.
         let is_needed_now = is_current_height
-            && (proposal.round == current_round || current.core.has_quorum_for(&proposal.block));
+            && (proposal.round == current_round
+                || current.core.has_quorum_for(&proposal.block_hash));
         let mut hashed_bytes = match current.hashed_bytes_by_proposer.get(&proposal.proposer) {
             Some((round, hashed_bytes)) if *round == current_round => *hashed_bytes,
             _ => 0,
@@ -279,7 +283,7 @@ impl Driver {
         // bytes, so wrong bytes count against that peer and not against the proposer.
         let admission = self.check_body(proposal, bytes);
         if admission == MessageAdmission::Accept
-            && let Some(current) = &mut self.current
+            && let Some(current) = &mut self.current_height
         {
             current
                 .hashed_bytes_by_proposer
@@ -296,10 +300,10 @@ impl Driver {
     /// real block before the round ends.
     fn note_if_wrong_body(&mut self, proposal: &Proposal, bytes: &Bytes) {
         let summary = self.block_summaries.get_or_read(bytes);
-        if summary.is_some_and(|summary| summary.hash == proposal.block) {
+        if summary.is_some_and(|summary| summary.hash == proposal.block_hash) {
             return;
         }
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
 
@@ -323,7 +327,7 @@ impl Driver {
         let Some(summary) = self.block_summaries.get_or_read(bytes) else {
             return MessageAdmission::Reject("block is malformed");
         };
-        if summary.hash != proposal.block {
+        if summary.hash != proposal.block_hash {
             return MessageAdmission::Reject("block is not the proposed one");
         }
         if summary.height != proposal.height {
@@ -335,7 +339,7 @@ impl Driver {
         let has_valid_builder = if proposal.valid_round.is_none() {
             summary.builder == proposal.proposer
         } else {
-            self.current
+            self.current_height
                 .as_ref()
                 .is_some_and(|current| current.committee.contains(&summary.builder))
         };

@@ -30,10 +30,10 @@ impl Driver {
     /// Handles the core's request for a block to propose. The build starts at once, or after a
     /// delay in which transactions gather.
     pub(super) fn schedule_build(&mut self, round: Round) {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
-        current.awaits_block_for = Some(round);
+        current.round_awaiting_own_proposal = Some(round);
 
         // Build nothing while the log is replayed, because it may contain this round's proposal. If
         // it does not, the block is requested again at the end of the replay.
@@ -41,8 +41,8 @@ impl Driver {
             return;
         }
 
-        let mut delay = self.pace.gather_time_left(self.now);
-        if self.has_only_heavy_work {
+        let mut delay = self.block_pacer.gather_time_left(self.now);
+        if self.has_only_heavy_transactions {
             // Only heavy (very slow) transactions wait, and they need a special, longer round.
             // Until the next such round is allowed, every block will be empty, so delay this one.
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, round);
@@ -61,9 +61,9 @@ impl Driver {
     /// Ends the delay in which transactions gather, and builds the block if it is still needed.
     pub(super) fn end_gathering(&mut self, round: Round) {
         let awaited_round = self
-            .current
+            .current_height
             .as_ref()
-            .and_then(|current| current.awaits_block_for);
+            .and_then(|current| current.round_awaiting_own_proposal);
         if awaited_round == Some(round) {
             self.start_build(round);
         }
@@ -72,17 +72,17 @@ impl Driver {
     /// Requests a block, unless one from an earlier round is being built or waits to be proposed.
     fn start_build(&mut self, round: Round) {
         let successor = self.choose_successor();
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
-        if current.build_in_progress.is_some() || current.unproposed_block.is_some() {
+        if current.round_of_running_build.is_some() || current.unproposed_block.is_some() {
             return;
         }
 
-        current.build_in_progress = Some(round);
-        self.pace.note_build_started(self.now);
+        current.round_of_running_build = Some(round);
+        self.block_pacer.note_build_started(self.now);
 
-        let height = current.start.height;
+        let height = current.height_start.height;
         self.effects.push(Effect::BuildBlock {
             height,
             round,
@@ -98,7 +98,7 @@ impl Driver {
     /// Records whether all waiting transactions are heavy. As soon as ordinary work arrives, this
     /// builds the block that was delayed because it would have been empty.
     pub(super) fn on_only_heavy_work(&mut self, has_only_heavy_work: bool) {
-        self.has_only_heavy_work = has_only_heavy_work;
+        self.has_only_heavy_transactions = has_only_heavy_work;
 
         if !has_only_heavy_work && self.is_timer_set(TimerKind::GatherTransactions, Round(0)) {
             self.cancel_timer(TimerKind::GatherTransactions, Round(0));
@@ -113,12 +113,12 @@ impl Driver {
         height: Height,
         builder: PublicKey,
     ) -> Result<(), FatalError> {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return Ok(());
         };
 
-        let is_from_current_leader =
-            current.start.height == height && *current.committee.proposer(Round(0)) == builder;
+        let is_from_current_leader = current.height_start.height == height
+            && *current.committee.proposer(Round(0)) == builder;
         let is_open = matches!(current.phase, HeightPhase::Idle | HeightPhase::Running);
         if !is_from_current_leader || !is_open {
             return Ok(());
@@ -146,7 +146,7 @@ impl Driver {
         if !has_failed {
             return;
         }
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
 
@@ -158,16 +158,16 @@ impl Driver {
         // Later rounds have ordinary timeouts, so the heavy block would make them fail too.
         current.unproposed_block = None;
         if let Some(round) = current
-            .build_in_progress
+            .round_of_running_build
             .take_if(|round| *round == Round(0))
         {
-            let height = current.start.height;
+            let height = current.height_start.height;
             self.effects.push(Effect::CancelBuild { height, round });
         }
 
         // If this node proposes in the new round, `start_build` did nothing while the heavy block
         // was being built or waiting to be proposed. So call it again.
-        if let Some(round) = current.awaits_block_for
+        if let Some(round) = current.round_awaiting_own_proposal
             && round > Round(0)
         {
             self.start_build(round);
@@ -185,16 +185,16 @@ impl Driver {
         gas: u64,
     ) {
         let me = self.signer.public_key();
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
 
         // A build that was cancelled may still deliver its block.
-        if current.start.height != height || current.build_in_progress != Some(round) {
+        if current.height_start.height != height || current.round_of_running_build != Some(round) {
             return;
         }
-        current.build_in_progress = None;
-        self.pace.note_block_built(transactions, gas);
+        current.round_of_running_build = None;
+        self.block_pacer.note_block_built(transactions, gas);
 
         // Peers would reject a proposal that fails these checks, and penalise this node for it.
         let has_expected_header = self
@@ -215,37 +215,37 @@ impl Driver {
     /// A block that was finished too late for its round is kept for this node's next round as the
     /// proposer. Otherwise a node that builds slowly would never propose.
     pub(super) fn propose_built_block(&mut self) -> Result<(), FatalError> {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
-        let Some(round) = current.awaits_block_for else {
+        let Some(round) = current.round_awaiting_own_proposal else {
             return Ok(());
         };
 
         // The core must not get a block whose proposal the signer would refuse to sign. The core
         // would cancel the propose timeout, and then wait for its own proposal for ever.
         let signer_would_refuse = self.signer.is_too_late_to_propose(
-            current.start.validators.epoch(),
-            current.start.height,
+            current.height_start.validators.epoch(),
+            current.height_start.height,
             round,
         );
         let core_awaits_block =
             current.core.round() == Some(round) && current.core.awaits_proposal();
         if signer_would_refuse || !core_awaits_block {
-            current.awaits_block_for = None;
+            current.round_awaiting_own_proposal = None;
             return Ok(());
         }
 
         let Some((block, bytes)) = current.unproposed_block.take() else {
             return Ok(());
         };
-        current.awaits_block_for = None;
+        current.round_awaiting_own_proposal = None;
 
         // Building has executed the block, so it is known to be valid. Log it before the proposal,
         // so that a replay which finds the proposal also finds the block.
         let must_keep = current.core.locked_and_valid_blocks();
         current
-            .bodies
+            .proposed_bodies
             .insert(block, bytes.clone(), BlockCheckState::Valid, &must_keep);
         self.append_to_log(LogEntry::Block { block, bytes });
         self.feed_core(CoreInput::Propose { round, block })

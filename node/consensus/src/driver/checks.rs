@@ -42,7 +42,7 @@ pub(super) const MAX_ROUNDS_AHEAD: u32 = 64;
 /// The execution of a proposed block that is under way.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RunningBlockCheck {
-    block: Hash,
+    block_hash: Hash,
     /// Round in which the execution started.
     round: Round,
     started_at: Now,
@@ -60,7 +60,7 @@ impl Driver {
         if self.is_replaying() {
             return;
         }
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
         if !matches!(current.phase, HeightPhase::Running) {
@@ -72,8 +72,8 @@ impl Driver {
 
         // If the core has moved to another round since the last call, draw the lessons of the round
         // that ended: raise the timeouts if execution was slow, and report a withheld block.
-        if current.last_reviewed_round != Some(round) {
-            let ended_round = current.last_reviewed_round.unwrap_or_default();
+        if current.round_at_last_check_review != Some(round) {
+            let ended_round = current.round_at_last_check_review.unwrap_or_default();
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, ended_round);
             current.extend_timeouts_after_round(
                 self.now,
@@ -81,7 +81,9 @@ impl Driver {
                 propose_timeout,
             );
 
-            if current.last_reviewed_round.is_some() && current.was_block_withheld(ended_round) {
+            if current.round_at_last_check_review.is_some()
+                && current.was_block_withheld(ended_round)
+            {
                 self.effects.push(Effect::ProposalFault {
                     proposer: *current.committee.proposer(ended_round),
                     fault: BlockProposalFault::Withheld,
@@ -90,17 +92,17 @@ impl Driver {
 
             // Keep only the entries for the new round and later ones.
             current.rounds_with_wrong_body = current.rounds_with_wrong_body.split_off(&round);
-            current.last_reviewed_round = Some(round);
+            current.round_at_last_check_review = Some(round);
         }
 
-        if let Some(check) = &mut current.running_check {
+        if let Some(check) = &mut current.running_block_check {
             // A block that has gained a quorum may be decided, so its execution must finish.
-            let has_quorum = current.core.has_quorum_for(&check.block);
+            let has_quorum = current.core.has_quorum_for(&check.block_hash);
             if has_quorum && !check.has_quorum_of_votes && !mutant!(BackedBlockLimited) {
                 check.has_quorum_of_votes = true;
                 self.effects.push(Effect::LiftCheckLimit {
-                    height: current.start.height,
-                    block: check.block,
+                    height: current.height_start.height,
+                    block: check.block_hash,
                 });
             }
 
@@ -110,7 +112,7 @@ impl Driver {
             }
 
             // The execution has outlasted its round. Report the proposer before cancelling it.
-            if let Some(body) = current.bodies.get(&check.block)
+            if let Some(body) = current.proposed_bodies.get(&check.block_hash)
                 && let Some(proposer) = body.first_proposer()
             {
                 let fault = BlockProposalFault::NotInTime;
@@ -124,18 +126,18 @@ impl Driver {
 
     /// Starts executing the next block, if one is waiting.
     fn start_next_check(&mut self, round: Round) {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
         sim_assert!(
-            current.running_check.is_none(),
+            current.running_block_check.is_none(),
             "no other block is being executed"
         );
 
         let Some((block, has_quorum)) = current.next_block_to_check(round) else {
             return;
         };
-        let Some(body) = current.bodies.get_mut(&block) else {
+        let Some(body) = current.proposed_bodies.get_mut(&block) else {
             return;
         };
         body.state = BlockCheckState::Checking;
@@ -144,8 +146,8 @@ impl Driver {
         let Some(summary) = self.block_summaries.get_or_read(&block_bytes) else {
             return;
         };
-        current.running_check = Some(RunningBlockCheck {
-            block,
+        current.running_block_check = Some(RunningBlockCheck {
+            block_hash: block,
             round,
             started_at: self.now,
             has_quorum_of_votes: has_quorum,
@@ -167,7 +169,7 @@ impl Driver {
         };
 
         self.effects.push(Effect::CheckBlock {
-            height: current.start.height,
+            height: current.height_start.height,
             round,
             block,
             block_bytes,
@@ -179,9 +181,9 @@ impl Driver {
     /// Returns the bytes of `block`, if it is being executed and carries an epoch record that this
     /// node may still refuse to vote for.
     pub(crate) fn block_with_refusable_record(&self, block: &Hash) -> Option<&Bytes> {
-        let current = self.current.as_ref()?;
-        let check = current.running_check.as_ref()?;
-        if check.block != *block || !check.carries_epoch_record {
+        let current = self.current_height.as_ref()?;
+        let check = current.running_block_check.as_ref()?;
+        if check.block_hash != *block || !check.carries_epoch_record {
             return None;
         }
 
@@ -192,25 +194,25 @@ impl Driver {
             return None;
         }
 
-        let body = current.bodies.get(block)?;
+        let body = current.proposed_bodies.get(block)?;
         Some(&body.bytes)
     }
 
     /// Cancels the running check, if there is one. Its block can be executed again later.
     pub(super) fn cancel_check(&mut self) {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
-        let Some(check) = current.running_check.take() else {
+        let Some(check) = current.running_block_check.take() else {
             return;
         };
 
-        if let Some(body) = current.bodies.get_mut(&check.block) {
+        if let Some(body) = current.proposed_bodies.get_mut(&check.block_hash) {
             body.state = BlockCheckState::Unchecked;
         }
         self.effects.push(Effect::CancelCheck {
-            height: current.start.height,
-            block: check.block,
+            height: current.height_start.height,
+            block: check.block_hash,
         });
     }
 
@@ -221,15 +223,15 @@ impl Driver {
         block: Hash,
         verdict: &ExecutionVerdict,
     ) -> Result<(), FatalError> {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
-        let height = current.start.height;
+        let height = current.height_start.height;
 
         // A check that was cancelled may still deliver its result, which is ignored.
         let Some(check) = current
-            .running_check
-            .take_if(|check| check.block == block && check.round == round)
+            .running_block_check
+            .take_if(|check| check.block_hash == block && check.round == round)
         else {
             return Ok(());
         };
@@ -237,7 +239,7 @@ impl Driver {
         current.longest_execution = current.longest_execution.max(execution_time);
 
         // The block may have been evicted during its execution, to make room for other blocks.
-        let Some(body) = current.bodies.get_mut(&block) else {
+        let Some(body) = current.proposed_bodies.get_mut(&block) else {
             self.review_checks();
             return Ok(());
         };
@@ -278,7 +280,7 @@ impl CurrentHeight {
     /// Returns the next block to execute, and whether it has a quorum.
     fn next_block_to_check(&self, round: Round) -> Option<(Hash, bool)> {
         let block_with_quorum = self
-            .bodies
+            .proposed_bodies
             .unchecked()
             .find(|(block, _)| self.core.has_quorum_for(block));
         if let Some((block, _)) = block_with_quorum {
@@ -295,7 +297,7 @@ impl CurrentHeight {
         }
 
         let (block, _) = self
-            .bodies
+            .proposed_bodies
             .unchecked()
             .filter(|(block, _)| *block == first_proposed || mutant!(EverySignedBlockExecuted))
             .find(|(_, body)| body.last_unfinished_check_round != Some(round))?;
@@ -311,13 +313,13 @@ impl CurrentHeight {
     /// just ended, if a quorum took part in it. `propose_timeout` is that round's configured one.
     fn extend_timeouts_after_round(&mut self, now: Now, me: &PublicKey, propose_timeout: Duration) {
         let unfinished_execution = self
-            .running_check
+            .running_block_check
             .as_ref()
             .map_or(Duration::ZERO, |check| now.saturating_sub(check.started_at));
         let longest_execution =
             unfinished_execution.max(std::mem::take(&mut self.longest_execution));
 
-        let Some(ended_round) = self.last_reviewed_round else {
+        let Some(ended_round) = self.round_at_last_check_review else {
             return;
         };
 

@@ -13,9 +13,9 @@ use crate::{effect::FatalError, input::TimerKind, liveness::timeout, mutant};
 impl Driver {
     /// Records the round-trip times that the network has measured to the validators.
     pub(super) fn on_round_trips(&mut self, round_trips: &[(PublicKey, Duration)]) {
-        if let Some(current) = &self.current {
+        if let Some(current) = &self.current_height {
             self.latencies
-                .note_round_trips(round_trips, &current.start.validators);
+                .note_round_trips(round_trips, &current.height_start.validators);
         }
     }
 
@@ -23,7 +23,7 @@ impl Driver {
     /// network latency, for a heavy block and for slow executions.
     pub(super) fn step_timeout(&self, kind: TimerKind, round: Round) -> Duration {
         let configured_timeout = timeout(&self.config.timing, kind, round);
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return configured_timeout;
         };
 
@@ -37,7 +37,7 @@ impl Driver {
             // These timers start when a quorum's votes have arrived. The remaining votes follow
             // about one network delay later.
             TimerKind::Prevote | TimerKind::Precommit => {
-                let validators = &current.start.validators;
+                let validators = &current.height_start.validators;
                 self.latencies.quorum_round_trip(validators) / 2
             }
             _ => return configured_timeout,
@@ -74,13 +74,13 @@ impl Driver {
     /// must reach a quorum much sooner than this node's. A node that is shutting down takes the
     /// best candidate in any case.
     pub(super) fn choose_successor(&self) -> Option<PublicKey> {
-        let current = self.current.as_ref()?;
-        let next_height = current.start.height.next();
+        let current = self.current_height.as_ref()?;
+        let next_height = current.height_start.height.next();
         if !self.config.leader_terms.allows_successor(next_height) {
             return None;
         }
 
-        let validators = &current.start.validators;
+        let validators = &current.height_start.validators;
         let is_candidate = |key: &PublicKey| self.attendance.keeps_up(key);
         if self.is_shutting_down {
             self.latencies.best_other_leader(validators, is_candidate)

@@ -21,12 +21,12 @@ fn config(number: u8) -> ConsensusConfig {
         incarnation: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             term_blocks: 1_000,
             min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        read_summary: |_| None,
+        read_block_summary: |_| None,
     }
 }
 
@@ -39,9 +39,9 @@ fn start(
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        limits: None,
+        consensus_params: None,
         parent_builder: Some(key(builder).public()),
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: previous.cloned(),
         parent_certificate: None,
     }

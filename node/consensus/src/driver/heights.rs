@@ -22,7 +22,7 @@ use super::{
     BehindFrontier, CurrentHeight, Driver, HeightPhase, ProposalKey, sealing::lock_from_log,
 };
 use crate::{
-    amnesia::{AmnesiaAnswer, AmnesiaCheck, LossEvidence, OwnVoteLogRange},
+    amnesia::{AmnesiaCheck, AmnesiaCheckAnswer, LossEvidence, OwnVoteLogRange},
     bodies::{BlockCheckState, ProposalOfBlock, ProposedBodies},
     budget::FirstRoundOutcome,
     committee::Committee,
@@ -61,10 +61,10 @@ impl Driver {
             .filter(|signed| signed.vote.validator == me)
             .max_by_key(|signed| signed.vote.signing_order());
         let log_end = OwnVoteLogRange {
-            complete_from: height_and_epoch,
+            must_hold_votes_from: height_and_epoch,
             highest_own_vote,
         };
-        let lost_votes = self.persisted_amnesia.lost_votes;
+        let lost_votes = self.persisted_log_losses.lost_votes;
         self.amnesia_check = AmnesiaCheck::new(now, log_end, lost_votes);
 
         // A log that was only cut short still replays correctly up to its end. After any other
@@ -103,14 +103,14 @@ impl Driver {
         now: Now,
         start: HeightStart,
     ) -> Result<(), FatalError> {
-        if let Some(current) = &mut self.current {
+        if let Some(current) = &mut self.current_height {
             let next = (start.height, start.validators.epoch());
-            if next <= (current.start.height, current.committee.epoch()) {
+            if next <= (current.height_start.height, current.committee.epoch()) {
                 return Ok(());
             }
 
-            let new_blocks = start.height.0 - current.start.height.0;
-            self.block_credit.spend(now, new_blocks);
+            let new_blocks = start.height.0 - current.height_start.height.0;
+            self.pause_skip_allowance.spend(now, new_blocks);
 
             // Report the core's evidence of equivocation now, or it would be dropped with the core.
             let evidence = current.core.take_evidence();
@@ -122,7 +122,7 @@ impl Driver {
                 self.future_messages.clear();
             }
 
-            if mutant!(SealDropped) && current.start.height.next() < start.height {
+            if mutant!(SealDropped) && current.height_start.height.next() < start.height {
                 self.sealed_epoch = None;
             }
         }
@@ -154,8 +154,8 @@ impl Driver {
             return FirstRoundOutcome::Decided;
         }
 
-        let current = match &self.current {
-            Some(current) if current.start.height == certificate.height => current,
+        let current = match &self.current_height {
+            Some(current) if current.height_start.height == certificate.height => current,
             // This node skipped the height by sync, and saw none of its rounds.
             _ => return FirstRoundOutcome::NoProposal,
         };
@@ -174,10 +174,10 @@ impl Driver {
         self.heavy_rounds.end(self.now);
         self.cancel_check();
 
-        if let Some(current) = &mut self.current
-            && let Some(round) = current.build_in_progress.take()
+        if let Some(current) = &mut self.current_height
+            && let Some(round) = current.round_of_running_build.take()
         {
-            let height = current.start.height;
+            let height = current.height_start.height;
             self.effects.push(Effect::CancelBuild { height, round });
         }
     }
@@ -193,11 +193,13 @@ impl Driver {
         let height = start.height;
 
         // An epoch record may have changed the chain's parameters.
-        if let Some(limits) = start.limits {
+        if let Some(limits) = start.consensus_params {
             self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
             self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
             self.config.max_block_bytes = limits.max_block_bytes;
-            self.highest_max_block_bytes = self.highest_max_block_bytes.max(limits.max_block_bytes);
+            self.largest_block_size_limit_seen = self
+                .largest_block_size_limit_seen
+                .max(limits.max_block_bytes);
         }
 
         // Bring the state that outlasts a height up to the new height and its validators.
@@ -210,7 +212,7 @@ impl Driver {
             .retain_recent_validators(&start.validators, start.previous_validators.as_deref());
         self.attendance.enter_height(now, height, &start.validators);
         self.latencies.retain_validators(&start.validators);
-        self.suspected_validators
+        self.validators_suspected_down
             .retain(|key| start.validators.contains(key));
 
         // This core is a stand-in that does not sign. `try_open_height` replaces it once it is
@@ -220,35 +222,35 @@ impl Driver {
 
         // A block that was built in the previous epoch may be invalid in the new one, even at the
         // same height. Only the mutant carries such a block over.
-        let unproposed_block = match self.current.take() {
-            Some(previous) if mutant!(BuiltBlockKept) && previous.start.height == height => {
+        let unproposed_block = match self.current_height.take() {
+            Some(previous) if mutant!(BuiltBlockKept) && previous.height_start.height == height => {
                 previous.unproposed_block
             }
             _ => None,
         };
 
-        self.current = Some(CurrentHeight {
-            start,
+        self.current_height = Some(CurrentHeight {
+            height_start: start,
             entered_at: now,
             committee,
             core,
             phase: HeightPhase::AwaitingAmnesiaCheck(records),
             may_sign: false,
-            behind_frontier: None,
-            bodies: ProposedBodies::new(self.config.max_block_bytes),
+            signing_stopped_by_frontier: None,
+            proposed_bodies: ProposedBodies::new(self.config.max_block_bytes),
             proposed_hashes: BTreeMap::new(),
             rounds_with_wrong_body: BTreeSet::new(),
             hashed_bytes_by_proposer: BTreeMap::new(),
             equivocating_proposers: BTreeSet::new(),
-            running_check: None,
-            last_reviewed_round: None,
+            running_block_check: None,
+            round_at_last_check_review: None,
             longest_execution: Duration::ZERO,
             was_executing_at_first_timeout: false,
             min_step_timeout: Duration::ZERO,
             highest_round_seen: BTreeMap::new(),
             proposals_in_core: BTreeSet::new(),
-            awaits_block_for: None,
-            build_in_progress: None,
+            round_awaiting_own_proposal: None,
+            round_of_running_build: None,
             unproposed_block,
         });
 
@@ -274,7 +276,7 @@ impl Driver {
         let is_excluded_from_epoch =
             self.mismatched_volume().is_some() || self.has_lost_current_seal();
         let is_behind_frontier = self.is_behind_frontier();
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
         let HeightPhase::AwaitingAmnesiaCheck(records) = &mut current.phase else {
@@ -284,7 +286,10 @@ impl Driver {
         // If the log has lost records of this height, this node may already have proposed in round
         // 0, so it must not propose there again. Asking the peers cannot settle this: they report
         // only votes, and that proposal precedes the first vote.
-        let position = (current.start.validators.epoch(), current.start.height);
+        let position = (
+            current.height_start.validators.epoch(),
+            current.height_start.height,
+        );
         let lost_votes = self.amnesia_check.lost_votes();
         let may_have_proposed =
             lost_votes.is_some_and(|lost| lost.highest_affected_position == position);
@@ -296,8 +301,9 @@ impl Driver {
         // its votes (the amnesia check, which `may_sign` ends when it passes). It also waits while
         // the registry suspects that its disk is an old copy.
         let is_eligible = current.committee.contains(&me) && !is_excluded_from_epoch;
-        let is_fit_validator = is_eligible && self.amnesia_check.may_sign(now, &me, &current.start);
-        if is_eligible && (self.amnesia_check.is_asking() || self.is_old_copy) {
+        let is_fit_validator =
+            is_eligible && self.amnesia_check.may_sign(now, &me, &current.height_start);
+        if is_eligible && (self.amnesia_check.is_asking() || self.is_voting_forbidden_as_old_copy) {
             self.ask_for_highest_votes();
             return Ok(());
         }
@@ -306,9 +312,11 @@ impl Driver {
         // follows the rounds without signing, and may lock blocks that this node never
         // precommitted. So save the real lock from the log, for a recovery.
         let records = std::mem::take(records);
-        current.behind_frontier = if is_fit_validator && is_behind_frontier {
+        current.signing_stopped_by_frontier = if is_fit_validator && is_behind_frontier {
             let lock = lock_from_log(&records, &me, current);
-            Some(BehindFrontier { lock })
+            Some(BehindFrontier {
+                lock_when_signing_stopped: lock,
+            })
         } else {
             None
         };
@@ -317,7 +325,7 @@ impl Driver {
         current.phase = HeightPhase::Idle;
         current.may_sign = may_sign;
         current.core = TendermintCore::new(
-            current.start.height,
+            current.height_start.height,
             current.committee.clone(),
             &self.signer,
             may_sign,
@@ -344,7 +352,7 @@ impl Driver {
     /// has already started the first round.
     fn schedule_first_round(&mut self) -> Result<(), FatalError> {
         let is_idle = self
-            .current
+            .current_height
             .as_ref()
             .is_some_and(|current| matches!(current.phase, HeightPhase::Idle));
         if !is_idle {
@@ -400,9 +408,11 @@ impl Driver {
         // The pause is meant to collect transactions. It collects few at light load, and none from
         // clients that each wait for a receipt before they send again.
         let is_pause_useless =
-            self.pace.is_load_light() || self.block_credit.are_receipts_awaited();
+            self.block_pacer.is_load_light() || self.pause_skip_allowance.are_receipts_awaited();
 
-        self.may_shorten_pause() && is_pause_useless && self.block_credit.covers_block(self.now)
+        self.may_shorten_pause()
+            && is_pause_useless
+            && self.pause_skip_allowance.covers_block(self.now)
     }
 
     /// Handles the end of the pause between heights, and records whether it collected transactions.
@@ -414,17 +424,17 @@ impl Driver {
         // idle.
         let can_assess_pause = self.may_shorten_pause() || !self.has_pending_work;
 
-        if can_assess_pause && let Some(current) = &self.current {
+        if can_assess_pause && let Some(current) = &self.current_height {
             // Count only transactions that arrived after the last block's build began. One that the
             // block left out would look like an early arrival in every pause. The leader would then
             // skip all pauses, and retry that transaction in a tight loop for ever.
             let last_arrival = self.now.saturating_sub(self.time_since_last_transaction);
             let has_new_work = self.has_pending_work
-                && !self.has_only_heavy_work
-                && self.pace.is_after_last_block_start(last_arrival);
+                && !self.has_only_heavy_transactions
+                && self.block_pacer.is_after_last_block_start(last_arrival);
 
             let pause_length = self.now.saturating_sub(current.entered_at);
-            self.block_credit.note_pause(
+            self.pause_skip_allowance.note_pause(
                 pause_length,
                 has_new_work.then_some(self.time_since_last_transaction),
             );
@@ -441,12 +451,16 @@ impl Driver {
             return full_pause;
         }
 
-        let gas_limit = self
-            .current
-            .as_ref()
-            .and_then(|current| current.start.limits?.fixed_fee_gas_limit);
-        let batch_gas = self.pace.batch_gas(self.backlog_transactions, gas_limit);
-        self.pace.pause(self.now, batch_gas, full_pause)
+        let gas_limit = self.current_height.as_ref().and_then(|current| {
+            current
+                .height_start
+                .consensus_params?
+                .gas_limit_if_fee_is_fixed
+        });
+        let batch_gas = self
+            .block_pacer
+            .batch_gas(self.backlog_transactions, gas_limit);
+        self.block_pacer.pause(self.now, batch_gas, full_pause)
     }
 
     /// Starts the first round if a block is needed now, or else sets the timer for an empty block.
@@ -462,7 +476,7 @@ impl Driver {
 
     /// Starts the first round, if the current height is open and has not started yet.
     pub(super) fn start_if_idle(&mut self) -> Result<(), FatalError> {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
         if !matches!(current.phase, HeightPhase::Idle) {
@@ -478,7 +492,7 @@ impl Driver {
     /// Replays the log records of the current height into a new core. The core regains its round
     /// and its lock, and sends its votes again.
     fn replay_records(&mut self, records: Vec<LogRecord>) -> Result<(), FatalError> {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
         sim_assert!(
@@ -488,7 +502,7 @@ impl Driver {
 
         // The core asks to log its inputs during a replay too. Remember which records the log
         // already has, so that they are not appended twice.
-        self.records_in_replay = Some(records.iter().map(LogRecord::encode).collect());
+        self.log_records_being_replayed = Some(records.iter().map(LogRecord::encode).collect());
         let entries: Vec<LogEntry> = records.into_iter().map(|record| record.entry).collect();
 
         // Before the core runs, the signer must know what it has signed, so that it refuses to sign
@@ -508,15 +522,15 @@ impl Driver {
             self.feed_core(CoreInput::Entry(entry))?;
         }
 
-        self.records_in_replay = None;
-        let Some(current) = &mut self.current else {
+        self.log_records_being_replayed = None;
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
         current.core.end_replay();
 
         // No block is built during a replay, because the log may contain the proposal. If the core
         // asked for a block and still waits for it, build the block now.
-        if let Some(round) = current.awaits_block_for.take()
+        if let Some(round) = current.round_awaiting_own_proposal.take()
             && current.core.round() == Some(round)
             && current.core.awaits_proposal()
         {
@@ -536,9 +550,9 @@ impl Driver {
         // block was too large. Note that, so that the time budget for building shrinks when the
         // height ends.
         let is_first_propose_timeout = id.kind == TimerKind::Propose && id.round == Round(0);
-        if is_first_propose_timeout && let Some(current) = &mut self.current {
+        if is_first_propose_timeout && let Some(current) = &mut self.current_height {
             current.was_executing_at_first_timeout =
-                current.build_in_progress.is_some() || current.running_check.is_some();
+                current.round_of_running_build.is_some() || current.running_block_check.is_some();
         }
 
         match id.kind {
@@ -574,7 +588,7 @@ impl Driver {
     pub(super) fn on_amnesia_answer(
         &mut self,
         now: Now,
-        answer: &AmnesiaAnswer,
+        answer: &AmnesiaCheckAnswer,
     ) -> Result<(), FatalError> {
         let me = self.signer.public_key();
         if answer.from == me {
@@ -627,13 +641,15 @@ impl Driver {
         // Read the lock first, and save it for a recovery. Once `may_sign` is false,
         // `precommitted_lock` no longer takes the lock from the core.
         let lock = self.precommitted_lock();
-        if let Some(current) = &mut self.current
+        if let Some(current) = &mut self.current_height
             && current.may_sign
         {
             current.core.stop_signing();
             current.may_sign = false;
-            current.awaits_block_for = None;
-            current.behind_frontier = Some(BehindFrontier { lock });
+            current.round_awaiting_own_proposal = None;
+            current.signing_stopped_by_frontier = Some(BehindFrontier {
+                lock_when_signing_stopped: lock,
+            });
         }
     }
 
@@ -683,8 +699,12 @@ impl CurrentHeight {
         for entry in entries {
             if let LogEntry::Block { block, bytes } = entry {
                 let must_keep = self.core.locked_and_valid_blocks();
-                self.bodies
-                    .insert(*block, bytes.clone(), BlockCheckState::Valid, &must_keep);
+                self.proposed_bodies.insert(
+                    *block,
+                    bytes.clone(),
+                    BlockCheckState::Valid,
+                    &must_keep,
+                );
             }
         }
     }
@@ -699,12 +719,12 @@ impl CurrentHeight {
                     self.proposals_in_core.insert(ProposalKey::of(proposal));
 
                     let proposed_hashes = self.proposed_hashes.entry(proposal.round).or_default();
-                    if !proposed_hashes.contains(&proposal.block) {
-                        proposed_hashes.push(proposal.block);
+                    if !proposed_hashes.contains(&proposal.block_hash) {
+                        proposed_hashes.push(proposal.block_hash);
                     }
                 }
                 LogEntry::Verdict(verdict) => {
-                    if let Some(body) = self.bodies.get_mut(&verdict.block) {
+                    if let Some(body) = self.proposed_bodies.get_mut(&verdict.block_hash) {
                         body.add_proposal(ProposalOfBlock {
                             round: verdict.round,
                             valid_round: verdict.valid_round,

@@ -34,7 +34,7 @@ impl Driver {
             height: certificate.height,
             round: certificate.round,
             kind: VoteKind::Prevote,
-            block: Some(certificate.block),
+            block_hash: Some(certificate.block_hash),
             validator: self.signer.public_key(),
         };
 

@@ -137,7 +137,7 @@ impl Driver {
             .filter(|signed| signed.vote.validator != me);
         for signed in precommits_of_others {
             self.on_current_height_message(Message {
-                copy_number: 0,
+                gossip_dedup_nonce: 0,
                 payload: Payload::Vote(signed),
             })?;
         }
@@ -147,22 +147,22 @@ impl Driver {
     /// Passes an admitted proposal to the core, and stores its block for execution.
     fn on_proposal(&mut self, signed: SignedProposal, bytes: Bytes) -> Result<(), FatalError> {
         let proposal = signed.proposal;
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
 
         // Record the block's hash. A second hash in one round is an equivocation.
         let proposed_hashes = current.proposed_hashes.entry(proposal.round).or_default();
-        if !proposed_hashes.contains(&proposal.block) {
+        if !proposed_hashes.contains(&proposal.block_hash) {
             if proposed_hashes.len() < MAX_BLOCKS_PER_ROUND {
-                proposed_hashes.push(proposal.block);
+                proposed_hashes.push(proposal.block_hash);
             }
             if proposed_hashes.len() > 1 {
                 current.equivocating_proposers.insert(proposal.proposer);
             }
         }
 
-        let height_and_round = (current.start.height, proposal.round);
+        let height_and_round = (current.height_start.height, proposal.round);
         self.latencies
             .note_proposal(self.now, height_and_round, proposal.proposer);
 
@@ -172,20 +172,23 @@ impl Driver {
         }
 
         // Store the block even for a known proposal, because it may have been evicted since.
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
-        let known_state = current.bodies.get(&proposal.block).map(|body| body.state);
+        let known_state = current
+            .proposed_bodies
+            .get(&proposal.block_hash)
+            .map(|body| body.state);
         if known_state.is_none() {
             let must_keep = current.core.locked_and_valid_blocks();
-            current.bodies.insert(
-                proposal.block,
+            current.proposed_bodies.insert(
+                proposal.block_hash,
                 bytes,
                 BlockCheckState::Unchecked,
                 &must_keep,
             );
         }
-        if let Some(body) = current.bodies.get_mut(&proposal.block) {
+        if let Some(body) = current.proposed_bodies.get_mut(&proposal.block_hash) {
             body.add_proposal(ProposalOfBlock {
                 round: proposal.round,
                 valid_round: proposal.valid_round,
@@ -197,8 +200,8 @@ impl Driver {
         // A block that has been executed is not executed again, but the core needs its verdict for
         // each round in which the block is proposed.
         match known_state {
-            Some(BlockCheckState::Valid) => self.deliver_verdicts(proposal.block, true),
-            Some(BlockCheckState::Invalid) => self.deliver_verdicts(proposal.block, false),
+            Some(BlockCheckState::Valid) => self.deliver_verdicts(proposal.block_hash, true),
+            Some(BlockCheckState::Invalid) => self.deliver_verdicts(proposal.block_hash, false),
             None | Some(BlockCheckState::Unchecked | BlockCheckState::Checking) => Ok(()),
         }
     }
@@ -209,10 +212,10 @@ impl Driver {
         block: Hash,
         is_valid: bool,
     ) -> Result<(), FatalError> {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
-        let Some(body) = current.bodies.get_mut(&block) else {
+        let Some(body) = current.proposed_bodies.get_mut(&block) else {
             return Ok(());
         };
 
@@ -226,13 +229,13 @@ impl Driver {
     /// Records that the author of a message of the current height has reached the message's round,
     /// and stops suspecting that the author has failed.
     fn note_author_active(&mut self, message: &Message) {
-        let (Some(current), Some(author)) = (&mut self.current, message.author()) else {
+        let (Some(current), Some(author)) = (&mut self.current_height, message.author()) else {
             return;
         };
 
         let highest_round = current.highest_round_seen.entry(*author).or_default();
         *highest_round = (*highest_round).max(message.round());
-        self.suspected_validators.remove(author);
+        self.validators_suspected_down.remove(author);
     }
 
     /// Records that a peer has reached a later height, which triggers a sync now or after a delay.
@@ -268,7 +271,7 @@ impl Driver {
     /// rebroadcast interval, so the repeated vote of a stuck validator arrives after it.
     fn has_just_entered_height(&self, now: Now) -> bool {
         let window = self.rebroadcast_interval() / 2;
-        self.current
+        self.current_height
             .as_ref()
             .is_some_and(|current| now.saturating_sub(current.entered_at) < window)
     }
@@ -285,9 +288,9 @@ impl Driver {
         }
 
         let head_certificate = self
-            .current
+            .current_height
             .as_ref()
-            .and_then(|current| current.start.parent_certificate.clone());
+            .and_then(|current| current.height_start.parent_certificate.clone());
         if let Some(certificate) = head_certificate {
             self.head_certificate_sent_at = Some(now);
             self.broadcast(Payload::Decided(certificate));
@@ -340,9 +343,9 @@ impl Driver {
         }
         self.amnesia_check.note_lost_vote(&vote);
 
-        if let Some(current) = &mut self.current {
+        if let Some(current) = &mut self.current_height {
             current.core.stop_signing();
-            current.awaits_block_for = None;
+            current.round_awaiting_own_proposal = None;
         }
     }
 }

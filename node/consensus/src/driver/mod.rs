@@ -57,19 +57,19 @@ use bytes::Bytes;
 use self::checks::RunningBlockCheck;
 pub use self::{
     admission::MessageAdmission,
-    sealing::{MissingLockPart, StatedHead},
+    sealing::{MissingLockPart, SealStatementHead},
 };
 use crate::{
-    amnesia::{AmnesiaCheck, HighestVotes, KnownLogLosses},
+    amnesia::{AmnesiaCheck, HighestVotes, KnownConsensusLogLosses},
     attendance::{LastReceivedVote, LastSignedVote, VoteAttendance},
     bodies::{BlockCheckState, ProposedBodies},
-    budget::BuildBudget,
+    budget::BlockBuildTimeBudget,
     committee::Committee,
     context::core::{CoreEvent, CoreInput, TendermintCore},
-    credit::PauseSkipCredit,
+    credit::BlockPauseSkipAllowance,
     effect::{Effect, FatalError, order_as_one_turn},
     future::FutureMessages,
-    heavy::{HEAVY_TIMEOUT, HeavyRounds},
+    heavy::{HEAVY_TIMEOUT, HeavyTransactionRounds},
     input::{ConsensusConfig, HeightStart, Input, Now, TimerId, TimerKind},
     latencies::ValidatorLatencies,
     liveness::{SyncTrigger, SyncTriggerAction, timeout},
@@ -91,11 +91,11 @@ pub struct Lock {
     /// Round of the precommit.
     pub round: Round,
     /// Hash of the block.
-    pub block: Hash,
+    pub block_hash: Hash,
     /// The proof-of-lock: a quorum's prevotes for the block. `None` if this node has lost it.
-    pub proof: Option<PolkaCertificate>,
+    pub proof_of_lock: Option<PolkaCertificate>,
     /// The encoded block. `None` if this node has lost it.
-    pub bytes: Option<Bytes>,
+    pub block_bytes: Option<Bytes>,
 }
 
 /// How far the current height has progressed.
@@ -119,14 +119,14 @@ enum HeightPhase {
 struct BehindFrontier {
     /// The lock at the time when this node stopped signing, which a recovery must learn. The core
     /// still follows the rounds, and may later lock a block that this node never precommitted.
-    lock: Option<Lock>,
+    lock_when_signing_stopped: Option<Lock>,
 }
 
 /// The fields that distinguish the proposals of one height.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ProposalKey {
     round: Round,
-    block: Hash,
+    block_hash: Hash,
     valid_round: Option<Round>,
 }
 
@@ -134,7 +134,7 @@ impl ProposalKey {
     fn of(proposal: &Proposal) -> Self {
         Self {
             round: proposal.round,
-            block: proposal.block,
+            block_hash: proposal.block_hash,
             valid_round: proposal.valid_round,
         }
     }
@@ -142,7 +142,7 @@ impl ProposalKey {
 
 /// The state of the height being decided. It is replaced when another height or epoch starts.
 struct CurrentHeight {
-    start: HeightStart,
+    height_start: HeightStart,
     /// When this node entered the height.
     entered_at: Now,
     committee: Committee,
@@ -153,10 +153,10 @@ struct CurrentHeight {
     /// afterwards stops the core from signing, but does not reset this flag.
     may_sign: bool,
     /// Set if nothing but the frontier keeps this node from signing at this height.
-    behind_frontier: Option<BehindFrontier>,
+    signing_stopped_by_frontier: Option<BehindFrontier>,
 
     /// The proposed blocks, with the results of their execution.
-    bodies: ProposedBodies,
+    proposed_bodies: ProposedBodies,
     /// For each round, the hashes of the blocks that its proposer signed, in order of arrival.
     proposed_hashes: BTreeMap<Round, Vec<Hash>>,
     /// Rounds for which a signed proposal arrived with bytes that are not the proposed block.
@@ -169,9 +169,9 @@ struct CurrentHeight {
     equivocating_proposers: BTreeSet<PublicKey>,
 
     /// The execution of a proposed block that is under way.
-    running_check: Option<RunningBlockCheck>,
+    running_block_check: Option<RunningBlockCheck>,
     /// The core's round when [`Driver::review_checks`] last ran.
-    last_reviewed_round: Option<Round>,
+    round_at_last_check_review: Option<Round>,
     /// Duration of the longest execution that ended in the current round.
     longest_execution: Duration,
     /// Whether a block was still being built or executed at the propose timeout of round 0.
@@ -185,9 +185,9 @@ struct CurrentHeight {
     proposals_in_core: BTreeSet<ProposalKey>,
 
     /// The round in which the core waits for this node to propose a block.
-    awaits_block_for: Option<Round>,
+    round_awaiting_own_proposal: Option<Round>,
     /// The round for which a block is being built.
-    build_in_progress: Option<Round>,
+    round_of_running_build: Option<Round>,
     /// A block that has been built but not proposed. If it was too late for its own round, it waits
     /// for the next round in which this node proposes.
     unproposed_block: Option<(Hash, Bytes)>,
@@ -200,13 +200,13 @@ pub struct Driver {
     /// Reads the headers of encoded blocks.
     block_summaries: BlockSummaryCache,
     /// The height being decided; `None` until the first height is entered.
-    current: Option<CurrentHeight>,
+    current_height: Option<CurrentHeight>,
     /// Authenticated messages for heights that the core cannot take yet.
     future_messages: FutureMessages,
 
     amnesia_check: AmnesiaCheck,
     /// What the disk says that the log has lost. A turn that changes this also stores it.
-    persisted_amnesia: KnownLogLosses,
+    persisted_log_losses: KnownConsensusLogLosses,
     /// The highest vote received from each validator, to answer that validator's amnesia check.
     highest_votes: HighestVotes,
     /// When votes last arrived from each validator.
@@ -215,7 +215,7 @@ pub struct Driver {
     latencies: ValidatorLatencies,
     /// Validators whose connection has closed, and from which no vote or proposal for the current
     /// height has arrived since.
-    suspected_validators: BTreeSet<PublicKey>,
+    validators_suspected_down: BTreeSet<PublicKey>,
 
     /// The last vote that this node signed, as far back as its log goes.
     last_own_vote: Option<SignedVote>,
@@ -227,7 +227,7 @@ pub struct Driver {
     frontier: Option<Frontier>,
     /// Whether the registry has found this site to be an old copy of a chain that has continued
     /// elsewhere. See [`Input::HeldAsOldCopy`].
-    is_old_copy: bool,
+    is_voting_forbidden_as_old_copy: bool,
 
     /// Decides when messages of later heights trigger a sync.
     sync_trigger: SyncTrigger,
@@ -237,8 +237,8 @@ pub struct Driver {
     /// Whether anything waits for a block, such as a transaction or an epoch record.
     has_pending_work: bool,
     /// Whether everything that waits for a block is a heavy transaction.
-    has_only_heavy_work: bool,
-    heavy_rounds: HeavyRounds,
+    has_only_heavy_transactions: bool,
+    heavy_rounds: HeavyTransactionRounds,
     /// Number of executable transactions that the last block left in the txpool.
     backlog_transactions: usize,
     /// Time since a transaction last became executable, as reported at the end of a pause.
@@ -246,13 +246,13 @@ pub struct Driver {
     /// Whether this node is about to stop.
     is_shutting_down: bool,
     /// Limits the execution time of the blocks that this node builds.
-    build_budget: BuildBudget,
+    build_budget: BlockBuildTimeBudget,
     /// Decides how long this node lets transactions gather for its next block.
-    pace: BlockPacer,
+    block_pacer: BlockPacer,
     /// Limits how often the leader skips the pause between heights.
-    block_credit: PauseSkipCredit,
+    pause_skip_allowance: BlockPauseSkipAllowance,
     /// The highest [`ConsensusConfig::max_block_bytes`] of any height so far.
-    highest_max_block_bytes: usize,
+    largest_block_size_limit_seen: usize,
 
     /// Time of the input that is being processed.
     now: Now,
@@ -263,7 +263,7 @@ pub struct Driver {
     /// When a message of an unknown epoch last triggered a sync.
     epoch_sync_requested_at: Option<Now>,
     /// Set only during a replay: the encoded records being replayed, which are not logged again.
-    records_in_replay: Option<BTreeSet<Vec<u8>>>,
+    log_records_being_replayed: Option<BTreeSet<Vec<u8>>>,
     /// Whether a fatal error has occurred. All further input is ignored.
     has_failed: bool,
     /// The effects of the current turn so far.
@@ -274,41 +274,42 @@ impl Driver {
     /// Creates a driver that waits for its first height; see [`Self::replay`].
     pub fn new(config: ConsensusConfig) -> Self {
         let signer = ConsensusSigner::new(config.chain, config.key.clone());
-        let batch_timeout = Duration::from_millis(config.timing.batch_timeout_ms.unwrap_or(0));
+        let batch_timeout =
+            Duration::from_millis(config.timing.light_load_block_pause_ms.unwrap_or(0));
 
         Self {
             signer,
-            block_summaries: BlockSummaryCache::new(config.read_summary),
-            current: None,
+            block_summaries: BlockSummaryCache::new(config.read_block_summary),
+            current_height: None,
             future_messages: FutureMessages::default(),
             amnesia_check: AmnesiaCheck::default(),
-            persisted_amnesia: KnownLogLosses::default(),
+            persisted_log_losses: KnownConsensusLogLosses::default(),
             highest_votes: HighestVotes::default(),
             attendance: VoteAttendance::new(config.key.public()),
             latencies: ValidatorLatencies::new(config.key.public()),
-            suspected_validators: BTreeSet::new(),
+            validators_suspected_down: BTreeSet::new(),
             last_own_vote: None,
             sealed_epoch: None,
             lost_seal_epoch: None,
             frontier: None,
-            is_old_copy: false,
+            is_voting_forbidden_as_old_copy: false,
             sync_trigger: SyncTrigger::default(),
             active_timers: BTreeSet::new(),
             has_pending_work: false,
-            has_only_heavy_work: false,
-            heavy_rounds: HeavyRounds::default(),
+            has_only_heavy_transactions: false,
+            heavy_rounds: HeavyTransactionRounds::default(),
             backlog_transactions: 0,
             time_since_last_transaction: Duration::ZERO,
             is_shutting_down: false,
-            build_budget: BuildBudget::new(&config.timing),
-            pace: BlockPacer::new(&config.timing),
-            block_credit: PauseSkipCredit::new(batch_timeout),
-            highest_max_block_bytes: config.max_block_bytes,
+            build_budget: BlockBuildTimeBudget::new(&config.timing),
+            block_pacer: BlockPacer::new(&config.timing),
+            pause_skip_allowance: BlockPauseSkipAllowance::new(batch_timeout),
+            largest_block_size_limit_seen: config.max_block_bytes,
             now: Now::ZERO,
             broadcast_count: 0,
             head_certificate_sent_at: None,
             epoch_sync_requested_at: None,
-            records_in_replay: None,
+            log_records_being_replayed: None,
             has_failed: false,
             effects: Vec::new(),
             config,
@@ -317,16 +318,16 @@ impl Driver {
 
     /// Restores what the log is known to have lost, as [`Startup`](crate::StartupDecision) determined it.
     /// Must be called before [`Self::replay`].
-    pub fn restore_amnesia(&mut self, amnesia: KnownLogLosses) {
-        self.persisted_amnesia = amnesia;
-        self.lost_seal_epoch = amnesia.lost_seal;
+    pub fn restore_amnesia(&mut self, amnesia: KnownConsensusLogLosses) {
+        self.persisted_log_losses = amnesia;
+        self.lost_seal_epoch = amnesia.lost_seal_epoch;
     }
 
     /// Returns what the log is known to have lost.
-    pub fn amnesia(&self) -> KnownLogLosses {
-        KnownLogLosses {
+    pub fn amnesia(&self) -> KnownConsensusLogLosses {
+        KnownConsensusLogLosses {
             lost_votes: self.amnesia_check.lost_votes(),
-            lost_seal: self.lost_seal_epoch,
+            lost_seal_epoch: self.lost_seal_epoch,
         }
     }
 
@@ -365,28 +366,33 @@ impl Driver {
 
     /// Returns the height being decided.
     pub fn height(&self) -> Option<Height> {
-        self.current.as_ref().map(|current| current.start.height)
+        self.current_height
+            .as_ref()
+            .map(|current| current.height_start.height)
     }
 
     /// Returns the epoch that governs the current height.
     pub fn epoch(&self) -> Option<Epoch> {
-        let current = self.current.as_ref()?;
+        let current = self.current_height.as_ref()?;
         Some(current.committee.epoch())
     }
 
     /// Returns the current round, or `None` if the first round has not started.
     pub fn round(&self) -> Option<Round> {
-        self.current.as_ref()?.core.round()
+        self.current_height.as_ref()?.core.round()
     }
 
     /// Returns the length to which slow executions or a heavy round have extended the timeouts of
     /// the current height, or zero if they have not been extended.
     pub fn extended_timeout(&self) -> Duration {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return Duration::ZERO;
         };
 
-        if self.heavy_rounds.started_at_height(current.start.height) {
+        if self
+            .heavy_rounds
+            .started_at_height(current.height_start.height)
+        {
             current.min_step_timeout.max(HEAVY_TIMEOUT)
         } else {
             current.min_step_timeout
@@ -405,14 +411,14 @@ impl Driver {
 
     /// Returns the proposer of a round of the current height.
     pub fn proposer_of(&self, round: Round) -> Option<PublicKey> {
-        let current = self.current.as_ref()?;
+        let current = self.current_height.as_ref()?;
         Some(*current.committee.proposer(round))
     }
 
     /// Returns whether this node is a validator of the current height.
     pub fn is_validator(&self) -> bool {
         let me = self.signer.public_key();
-        self.current
+        self.current_height
             .as_ref()
             .is_some_and(|current| current.committee.contains(&me))
     }
@@ -423,36 +429,41 @@ impl Driver {
     /// A validator that only has to catch up on blocks of its own epoch counts too. So does one
     /// that has become unfit during this height, which [`Self::is_unfit`] reports.
     pub fn is_voter(&self) -> bool {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return false;
         };
 
-        let is_only_catching_up =
-            || current.behind_frontier.is_some() && self.gap_to_frontier() == FrontierGap::Blocks;
+        let is_only_catching_up = || {
+            current.signing_stopped_by_frontier.is_some()
+                && self.gap_to_frontier() == FrontierGap::Blocks
+        };
         current.may_sign || is_only_catching_up()
     }
 
     /// Returns how far this node's head is behind the frontier.
     fn gap_to_frontier(&self) -> FrontierGap {
-        let (Some(current), Some(frontier)) = (&self.current, self.frontier) else {
+        let (Some(current), Some(frontier)) = (&self.current_height, self.frontier) else {
             return FrontierGap::None;
         };
 
-        let head_height = Height(current.start.height.0 - 1);
+        let head_height = Height(current.height_start.height.0 - 1);
         frontier.compare(&Frontier::new(current.committee.epoch(), head_height))
     }
 
     /// Returns whether this node is a validator that the registry keeps from starting to vote,
     /// because its site is an old copy of a chain that has continued elsewhere.
     pub(crate) fn is_old_copy(&self) -> bool {
-        self.is_old_copy && self.is_validator()
+        self.is_voting_forbidden_as_old_copy && self.is_validator()
     }
 
     /// Returns the volume that the epoch record names for this node, if the node runs on another
     /// one. The node then signs nothing in this epoch: its log lacks what the named volume signed.
     pub fn mismatched_volume(&self) -> Option<VolumeId> {
-        let current = self.current.as_ref()?;
-        let member = current.start.validators.member(&self.signer.public_key())?;
+        let current = self.current_height.as_ref()?;
+        let member = current
+            .height_start
+            .validators
+            .member(&self.signer.public_key())?;
 
         let is_mismatch = member.volume_id != self.config.volume && !mutant!(VolumeIgnored);
         is_mismatch.then_some(member.volume_id)
@@ -467,7 +478,7 @@ impl Driver {
     /// Returns whether the current height waits for answers to [`Effect::AskHighestVotes`], or for
     /// the registry to lift its hold. Until then, the messages of the height are only buffered.
     pub fn awaits_amnesia_check(&self) -> bool {
-        self.current
+        self.current_height
             .as_ref()
             .is_some_and(|current| matches!(current.phase, HeightPhase::AwaitingAmnesiaCheck(_)))
     }
@@ -475,7 +486,7 @@ impl Driver {
     /// Returns the lock at the current height. A node that follows the rounds without signing has
     /// a lock too, although it has not precommitted.
     pub fn lock(&self) -> Option<Lock> {
-        let current = self.current.as_ref()?;
+        let current = self.current_height.as_ref()?;
         match &current.phase {
             HeightPhase::Sealed(lock) => return lock.as_deref().cloned(),
             // The log has not been replayed yet, so the core does not know the lock.
@@ -486,20 +497,20 @@ impl Driver {
         }
 
         let mut lock = current.core.lock()?;
-        if let Some(proof) = &mut lock.proof {
+        if let Some(proof) = &mut lock.proof_of_lock {
             // A proof that is read from the log is sorted by key. Sort this one too, so that the
             // lock is the same before and after a restart.
             proof.signatures.sort_unstable_by_key(|(key, _)| *key);
         }
 
-        let body = current.bodies.get(&lock.block);
+        let body = current.proposed_bodies.get(&lock.block_hash);
         Some(Lock {
             epoch: current.committee.epoch(),
-            height: current.start.height,
+            height: current.height_start.height,
             round: lock.round,
-            block: lock.block,
-            proof: lock.proof,
-            bytes: body.map(|body| body.bytes.clone()),
+            block_hash: lock.block_hash,
+            proof_of_lock: lock.proof_of_lock,
+            block_bytes: body.map(|body| body.bytes.clone()),
         })
     }
 
@@ -531,13 +542,15 @@ impl Driver {
 
     /// Returns the validators of the current height.
     pub(crate) fn validators(&self) -> Option<&ValidatorSet> {
-        let current = self.current.as_ref()?;
-        Some(&current.start.validators)
+        let current = self.current_height.as_ref()?;
+        Some(&current.height_start.validators)
     }
 
     /// Returns when this node entered the current height.
     pub(crate) fn height_entered_at(&self) -> Option<Now> {
-        self.current.as_ref().map(|current| current.entered_at)
+        self.current_height
+            .as_ref()
+            .map(|current| current.entered_at)
     }
 
     /// Returns whether the current height is idle, and waits only for its empty block to be due.
@@ -575,13 +588,13 @@ impl Driver {
     }
 
     fn is_decided(&self) -> bool {
-        self.current
+        self.current_height
             .as_ref()
             .is_some_and(|current| matches!(current.phase, HeightPhase::Decided))
     }
 
     fn is_replaying(&self) -> bool {
-        self.records_in_replay.is_some()
+        self.log_records_being_replayed.is_some()
     }
 
     fn handle_input(&mut self, now: Now, input: Input) -> Result<(), FatalError> {
@@ -632,7 +645,7 @@ impl Driver {
             Input::CertificateVerified(certificate) => self.on_commit_certificate(&certificate)?,
             Input::EpochEnded(frontier) => self.raise_frontier(frontier),
             Input::HeldAsOldCopy(is_old_copy) => {
-                self.is_old_copy = is_old_copy && !mutant!(HoldIgnored);
+                self.is_voting_forbidden_as_old_copy = is_old_copy && !mutant!(HoldIgnored);
                 self.try_open_height(now)?;
             }
             Input::SealSeen(note) => self.on_own_seal_seen(now, &note)?,
@@ -648,13 +661,13 @@ impl Driver {
     /// After an error the only effect is [`Effect::Fatal`], so that nothing is logged or sent from
     /// a state that may be inconsistent.
     fn finish_turn(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
-        self.records_in_replay = None;
+        self.log_records_being_replayed = None;
 
         // If this node has learned that its log lost votes or a seal, store that fact. The peers
         // that exposed the loss may be gone after a restart.
         let amnesia = self.amnesia();
-        if amnesia != self.persisted_amnesia {
-            self.persisted_amnesia = amnesia;
+        if amnesia != self.persisted_log_losses {
+            self.persisted_log_losses = amnesia;
             self.effects.push(Effect::PersistAmnesia(amnesia));
         }
 
@@ -690,7 +703,7 @@ impl Driver {
             "the core does not sign behind the frontier"
         );
 
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return Ok(());
         };
         sim_assert!(
@@ -707,7 +720,7 @@ impl Driver {
 
     /// Returns whether the core signs votes and proposals, rather than only following the rounds.
     fn core_is_signing(&self) -> bool {
-        self.current
+        self.current_height
             .as_ref()
             .is_some_and(|current| current.core.is_signing())
     }
@@ -746,11 +759,11 @@ impl Driver {
     fn append_to_log(&mut self, entry: LogEntry) {
         sim_assert!(!self.is_sealed(), "the current epoch is not sealed");
 
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return;
         };
         let epoch = current.committee.epoch();
-        let height = current.start.height;
+        let height = current.height_start.height;
 
         if let LogEntry::Vote(vote) = &entry {
             // A peer's round certificate can contain a vote that this node signed and then lost
@@ -770,7 +783,7 @@ impl Driver {
             entry,
         };
         let is_already_logged = self
-            .records_in_replay
+            .log_records_being_replayed
             .as_ref()
             .is_some_and(|replayed| replayed.contains(&record.encode()));
         if !is_already_logged {
@@ -785,7 +798,7 @@ impl Driver {
         let copy = (self.config.incarnation << 32) | u64::from(self.broadcast_count);
 
         self.effects.push(Effect::Broadcast(Message {
-            copy_number: copy,
+            gossip_dedup_nonce: copy,
             payload,
         }));
     }
@@ -797,11 +810,11 @@ impl Driver {
         self.latencies
             .note_proposal(self.now, height_and_round, proposal.proposer);
 
-        let block = proposal.block;
+        let block = proposal.block_hash;
         let body = self
-            .current
+            .current_height
             .as_ref()
-            .and_then(|current| current.bodies.get(&block));
+            .and_then(|current| current.proposed_bodies.get(&block));
         let Some(body) = body else {
             tracing::warn!(%block, "the proposal's data is no longer available; not sending it");
             return;
@@ -816,19 +829,19 @@ impl Driver {
 
     /// Ends the current height, and has the decided block stored or fetched.
     fn on_decided(&mut self, certificate: CommitCertificate) {
-        let Some(current) = &mut self.current else {
+        let Some(current) = &mut self.current_height else {
             return;
         };
         current.phase = HeightPhase::Decided;
-        current.awaits_block_for = None;
+        current.round_awaiting_own_proposal = None;
 
         // Cancel any build or execution first, so that storing the block does not wait for it.
         self.cancel_build_and_check();
 
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current_height else {
             return;
         };
-        match current.bodies.get(&certificate.block) {
+        match current.proposed_bodies.get(&certificate.block_hash) {
             Some(body) if body.state == BlockCheckState::Valid => {
                 let block_bytes = body.bytes.clone();
                 self.vote_late(&certificate);

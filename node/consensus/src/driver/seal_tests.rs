@@ -99,7 +99,7 @@ fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
         epoch: EPOCH,
         height: HEIGHT,
         round: Round(0),
-        block: block(1).0,
+        block_hash: block(1).0,
         signatures: signatures(VoteKind::Precommit, block(1).0),
     };
     // A message claims that others are ahead: a reason to sync.
@@ -230,19 +230,22 @@ fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
         (EPOCH, ballot())
     );
     assert_eq!(
-        (statement.head, statement.governing_epoch),
+        (statement.head_height, statement.epoch_of_next_block),
         (Height(4), EPOCH)
     );
     let lock = statement.lock.clone().unwrap();
     let (hash, bytes) = block(1);
     assert_eq!((lock.block(), lock.round()), (hash, Round(0)));
     assert_eq!(
-        lock.carried_record_epoch,
+        lock.locked_block_record_epoch,
         Some(Epoch(1)),
         "as the block says"
     );
     let last = statement.last_vote.unwrap().vote;
-    assert_eq!((last.kind, last.block), (VoteKind::Precommit, Some(hash)));
+    assert_eq!(
+        (last.kind, last.block_hash),
+        (VoteKind::Precommit, Some(hash))
+    );
     let seen: Vec<_> = statement
         .highest_peer_votes
         .iter()
@@ -269,11 +272,16 @@ fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
     assert_eq!(again.statement(), statement);
     let lock = again.driver.lock().unwrap();
     assert_eq!(
-        lock.bytes,
+        lock.block_bytes,
         Some(bytes),
         "the block is there after the restart"
     );
-    assert!(lock.proof.unwrap().verify(&chain(), &bench.set).is_ok());
+    assert!(
+        lock.proof_of_lock
+            .unwrap()
+            .verify(&chain(), &bench.set)
+            .is_ok()
+    );
 }
 
 #[test]
@@ -313,11 +321,11 @@ fn a_node_that_has_not_precommitted_reports_no_lock() {
     }
     // A lock of another height than the next does not belong into this statement.
     let bench = Bench::locked();
-    let head = StatedHead {
+    let head = SealStatementHead {
         height: HEIGHT,
         hash: block(1).0,
         certificate: None,
-        governing_epoch: EPOCH,
+        epoch_of_next_block: EPOCH,
     };
     let statement = bench.driver.statement(EPOCH, ballot(), head, |_| None);
     assert_eq!(statement.unwrap().lock, None);
@@ -367,7 +375,7 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
         for forged in [
             note(2, 3),
             SignedSealNote {
-                epoch: Epoch(7),
+                sealed_epoch: Epoch(7),
                 ..note(1, 3)
             },
         ] {
@@ -422,11 +430,11 @@ fn a_sealed_validator_becomes_unfit_on_an_unknown_vote_signed_with_its_key() {
         .statement(
             EPOCH,
             ballot(),
-            StatedHead {
+            SealStatementHead {
                 height: Height(4),
                 hash: Hash([4; 32]),
                 certificate: None,
-                governing_epoch: EPOCH,
+                epoch_of_next_block: EPOCH,
             },
             |_| None,
         )

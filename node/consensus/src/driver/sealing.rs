@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
     membership::MAX_MEMBERS,
-    recovery::{Ballot, SealStatement, SignedSealNote, StatedLock},
+    recovery::{Ballot, SealStatement, SealStatementLock, SignedSealNote},
     sim_assert,
 };
 
@@ -28,7 +28,7 @@ use crate::{
 
 /// The head of this node's chain, as its statement reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StatedHead {
+pub struct SealStatementHead {
     /// Height of the last block.
     pub height: Height,
     /// Hash of that block.
@@ -37,7 +37,7 @@ pub struct StatedHead {
     /// record has made final.
     pub certificate: Option<CommitCertificate>,
     /// Epoch that governs the next height.
-    pub governing_epoch: Epoch,
+    pub epoch_of_next_block: Epoch,
 }
 
 /// The part of a lock that the log has lost. A node with such a log does not count as a survivor.
@@ -116,7 +116,7 @@ impl Driver {
         &self,
         epoch: Epoch,
         ballot: Ballot,
-        head: StatedHead,
+        head: SealStatementHead,
         read_record_epoch: impl Fn(&[u8]) -> Option<Epoch>,
     ) -> Result<SealStatement, MissingLockPart> {
         // Only a lock directly above the head matters. The driver may still be at the height of the
@@ -127,11 +127,11 @@ impl Driver {
             .filter(|lock| lock.round == Round(0) || !mutant!(LaterLockHidden));
         let stated_lock = match lock_above_head {
             Some(lock) => {
-                let proof = lock.proof.ok_or(MissingLockPart::Proof)?;
-                let bytes = lock.bytes.ok_or(MissingLockPart::Block)?;
-                Some(StatedLock {
+                let proof = lock.proof_of_lock.ok_or(MissingLockPart::Proof)?;
+                let bytes = lock.block_bytes.ok_or(MissingLockPart::Block)?;
+                Some(SealStatementLock {
                     proof_of_lock: proof,
-                    carried_record_epoch: read_record_epoch(&bytes),
+                    locked_block_record_epoch: read_record_epoch(&bytes),
                 })
             }
             None => None,
@@ -148,10 +148,10 @@ impl Driver {
             volume: self.config.volume,
             sealed_epoch: epoch,
             ballot,
-            head: head.height,
+            head_height: head.height,
             head_hash: head.hash,
-            certificate: head.certificate,
-            governing_epoch: head.governing_epoch,
+            head_certificate: head.certificate,
+            epoch_of_next_block: head.epoch_of_next_block,
             lock: stated_lock,
             last_vote: self.last_own_vote,
             highest_peer_votes: votes_of_others.take(MAX_MEMBERS).copied().collect(),
@@ -161,7 +161,7 @@ impl Driver {
     /// Returns the lock, but only if this node has signed the precommit for it. A core that follows
     /// the rounds without signing locks blocks too, and a recovery must not count those locks.
     pub(super) fn precommitted_lock(&self) -> Option<Lock> {
-        let current = self.current.as_ref()?;
+        let current = self.current_height.as_ref()?;
 
         // In these phases `lock` does not ask the core. It returns the logged precommit, or the
         // lock that was saved when the node stopped voting, and this node has signed either.
@@ -172,8 +172,8 @@ impl Driver {
             return self.lock();
         }
 
-        if let Some(behind_frontier) = &current.behind_frontier {
-            behind_frontier.lock.clone()
+        if let Some(behind_frontier) = &current.signing_stopped_by_frontier {
+            behind_frontier.lock_when_signing_stopped.clone()
         } else if current.may_sign {
             self.lock()
         } else {
@@ -199,11 +199,11 @@ impl Driver {
         self.cancel_timers(|kind| kind != TimerKind::SyncDelay);
         self.future_messages.clear();
 
-        if let Some(current) = &mut self.current {
+        if let Some(current) = &mut self.current_height {
             current.phase = HeightPhase::Sealed(lock.map(Box::new));
-            current.behind_frontier = None;
+            current.signing_stopped_by_frontier = None;
             current.may_sign = false;
-            current.awaits_block_for = None;
+            current.round_awaiting_own_proposal = None;
             current.core.stop_signing();
         }
     }
@@ -236,27 +236,29 @@ impl Driver {
         note: &SignedSealNote,
     ) -> Result<(), FatalError> {
         let highest_known_seal = self.sealed_epoch.max(self.lost_seal_epoch);
-        if highest_known_seal.is_some_and(|known| note.epoch <= known) {
+        if highest_known_seal.is_some_and(|known| note.sealed_epoch <= known) {
             return Ok(());
         }
         if !note.verify(&self.config.chain, &self.signer.public_key()) {
             tracing::warn!(
-                epoch = %note.epoch,
+                epoch = %note.sealed_epoch,
                 "received a seal in this node's name that it did not sign"
             );
             return Ok(());
         }
 
-        self.lost_seal_epoch = Some(note.epoch);
-        self.effects.push(Effect::SealLost { epoch: note.epoch });
+        self.lost_seal_epoch = Some(note.sealed_epoch);
+        self.effects.push(Effect::SealLost {
+            epoch: note.sealed_epoch,
+        });
 
         // If the height is already open, stop its core from signing.
         if self.has_lost_current_seal()
             && !self.awaits_amnesia_check()
-            && let Some(current) = &mut self.current
+            && let Some(current) = &mut self.current_height
         {
             current.core.stop_signing();
-            current.awaits_block_for = None;
+            current.round_awaiting_own_proposal = None;
             current.may_sign = false;
         }
 
@@ -276,7 +278,7 @@ pub(super) fn lock_from_log(
     current: &CurrentHeight,
 ) -> Option<Lock> {
     let epoch = current.committee.epoch();
-    let height = current.start.height;
+    let height = current.height_start.height;
     let entries = || records.iter().map(|record| &record.entry);
     let votes = || {
         entries().filter_map(|entry| match entry {
@@ -287,13 +289,13 @@ pub(super) fn lock_from_log(
 
     let (round, block) = votes()
         .filter(|signed| signed.vote.validator == *me && signed.vote.kind == VoteKind::Precommit)
-        .filter_map(|signed| Some((signed.vote.round, signed.vote.block?)))
+        .filter_map(|signed| Some((signed.vote.round, signed.vote.block_hash?)))
         .max_by_key(|(round, _)| *round)?;
 
     // The proof-of-lock arrived either as one certificate or as individual prevotes. Both forms are
     // sorted by key, so that the lock is the same before and after a restart.
     let logged_certificate = entries().find_map(|entry| match entry {
-        LogEntry::Polka(polka) if polka.round == round && polka.block == block => {
+        LogEntry::Polka(polka) if polka.round == round && polka.block_hash == block => {
             let mut polka = polka.clone();
             polka.signatures.sort_unstable_by_key(|(key, _)| *key);
             Some(polka)
@@ -313,9 +315,9 @@ pub(super) fn lock_from_log(
         epoch,
         height,
         round,
-        block,
-        proof,
-        bytes,
+        block_hash: block,
+        proof_of_lock: proof,
+        block_bytes: bytes,
     })
 }
 
@@ -330,7 +332,7 @@ fn collect_prevotes<'a>(
 ) -> Option<PolkaCertificate> {
     let prevotes: BTreeMap<PublicKey, Signature> = votes
         .filter(|signed| signed.vote.kind == VoteKind::Prevote)
-        .filter(|signed| signed.vote.round == round && signed.vote.block == Some(block))
+        .filter(|signed| signed.vote.round == round && signed.vote.block_hash == Some(block))
         .map(|signed| (signed.vote.validator, signed.signature))
         .collect();
     if prevotes.is_empty() {
@@ -341,7 +343,7 @@ fn collect_prevotes<'a>(
         epoch,
         height,
         round,
-        block,
+        block_hash: block,
         signatures: prevotes.into_iter().collect(),
     })
 }

@@ -22,7 +22,7 @@ impl Driver {
     /// Suspects a peer whose last connection has closed, if it is a validator.
     pub(super) fn suspect(&mut self, peer: PublicKey) {
         let is_validator = self.validators().is_some_and(|set| set.contains(&peer));
-        if is_validator && self.suspected_validators.insert(peer) {
+        if is_validator && self.validators_suspected_down.insert(peer) {
             self.start_grace_period();
         }
     }
@@ -56,11 +56,11 @@ impl Driver {
 
     /// Returns the leader, if it is suspected and this node still waits for its proposal.
     fn awaited_suspected_leader(&self) -> Option<PublicKey> {
-        let current = self.current.as_ref()?;
+        let current = self.current_height.as_ref()?;
         let leader = current.committee.proposer(FIRST_ROUND);
 
         let awaits_proposal = self.is_timer_set(TimerKind::Propose, FIRST_ROUND)
             && !current.proposed_hashes.contains_key(&FIRST_ROUND);
-        (awaits_proposal && self.suspected_validators.contains(leader)).then_some(*leader)
+        (awaits_proposal && self.validators_suspected_down.contains(leader)).then_some(*leader)
     }
 }

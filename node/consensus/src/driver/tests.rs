@@ -41,12 +41,12 @@ fn config(number: u8) -> ConsensusConfig {
         incarnation: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             term_blocks: 1_000,
             min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        read_summary: summary,
+        read_block_summary: summary,
     }
 }
 
@@ -54,9 +54,9 @@ fn start(height: u64, validators: &Arc<ValidatorSet>, builder: Option<PublicKey>
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        limits: None,
+        consensus_params: None,
         parent_builder: builder,
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     }
@@ -242,12 +242,12 @@ fn vote(epoch: u64, height: u64, round: u32, validator: u8) -> Message {
         height: Height(height),
         round: Round(round),
         kind: axolotl_common::VoteKind::Prevote,
-        block: None,
+        block_hash: None,
         validator: key(validator).public(),
     };
     let payload = Payload::Vote(signer.sign_vote(vote).unwrap().unwrap());
     Message {
-        copy_number: 0,
+        gossip_dedup_nonce: 0,
         payload,
     }
 }
@@ -259,7 +259,7 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
         epoch: Epoch(3),
         height: Height(5),
         round: Round(round),
-        block: hash,
+        block_hash: hash,
         valid_round: None,
         proposer: key(proposer).public(),
     };
@@ -269,7 +269,7 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
     };
     (
         Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload,
         },
         hash,
@@ -404,10 +404,10 @@ fn a_changed_block_size_limit_and_block_interval_apply_from_the_height_that_brin
         min_block_interval_ms: 700,
         empty_block_interval_ms: 1_000,
         max_block_bytes: 2_000,
-        fixed_fee_gas_limit: None,
+        gas_limit_if_fee_is_fixed: None,
     });
     let next = HeightStart {
-        limits,
+        consensus_params: limits,
         ..start(6, &set, None)
     };
     let effects = driver.step(Now::ZERO, Input::BeginHeight(next));
@@ -424,12 +424,12 @@ fn only_the_proposer_shortens_the_pause_between_blocks_under_load() {
     let ms = Duration::from_millis;
     for (min_interval_ms, leader, expected) in [(0, 1, 40), (0, 2, 250), (100, 1, 100)] {
         let (mut driver, set) = at_height_five();
-        driver.config.timing.batch_timeout_ms = Some(250);
+        driver.config.timing.light_load_block_pause_ms = Some(250);
         driver.config.timing.min_block_interval_ms = min_interval_ms;
         // Two batches in 100 ms.
-        driver.pace.note_build_started(ms(0));
-        driver.pace.note_build_started(ms(100));
-        driver.pace.note_block_built(10, 10_000_000);
+        driver.block_pacer.note_build_started(ms(0));
+        driver.block_pacer.note_build_started(ms(100));
+        driver.block_pacer.note_block_built(10, 10_000_000);
         let leader = Some(key(leader).public());
         let effects = driver.step(ms(110), Input::BeginHeight(start(6, &set, leader)));
         let pause = Effect::SetTimer {
@@ -445,16 +445,16 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
     let ms = Duration::from_millis;
     for (fixed_fee_gas_limit, expected) in [(None, 40), (Some(20_000_000), 140)] {
         let (mut driver, set) = at_height_five();
-        driver.config.timing.batch_timeout_ms = Some(250);
-        driver.pace.note_build_started(ms(0));
-        driver.pace.note_build_started(ms(100));
-        driver.pace.note_block_built(10, 10_000_000);
+        driver.config.timing.light_load_block_pause_ms = Some(250);
+        driver.block_pacer.note_build_started(ms(0));
+        driver.block_pacer.note_build_started(ms(100));
+        driver.block_pacer.note_block_built(10, 10_000_000);
         let mut next = start(6, &set, Some(key(1).public()));
-        next.limits = Some(crate::ConsensusParams {
+        next.consensus_params = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
             empty_block_interval_ms: 5_000,
             max_block_bytes: 1_000,
-            fixed_fee_gas_limit,
+            gas_limit_if_fee_is_fixed: fixed_fee_gas_limit,
         });
         driver.step(ms(110), Input::Backlog(5));
         let effects = driver.step(ms(110), Input::BeginHeight(next));
@@ -478,10 +478,10 @@ fn at_light_load_the_leader_skips_the_pause_between_blocks_until_its_allowance_i
     ] {
         for is_work_first in [false, true] {
             let (mut driver, set) = at_height_five();
-            driver.config.timing.batch_timeout_ms = Some(250);
+            driver.config.timing.light_load_block_pause_ms = Some(250);
             driver.config.timing.min_block_interval_ms = min_interval_ms;
-            driver.block_credit = PauseSkipCredit::new(Duration::from_millis(250));
-            driver.pace.note_block_built(transactions, 21_000);
+            driver.pause_skip_allowance = BlockPauseSkipAllowance::new(Duration::from_millis(250));
+            driver.block_pacer.note_block_built(transactions, 21_000);
             let next = start(height, &set, Some(key(leader).public()));
             driver.step(Now::ZERO, Input::HasWork(is_work_first));
             driver.step(Now::ZERO, Input::BeginHeight(next));
@@ -640,7 +640,7 @@ fn a_node_answers_votes_for_a_long_decided_height_with_its_head_certificate_at_a
         epoch: Epoch(3),
         height: Height(5),
         round: Round(0),
-        block: Hash([1; 32]),
+        block_hash: Hash([1; 32]),
         signatures: Vec::new(),
     });
     let next = HeightStart {
@@ -719,7 +719,7 @@ fn replaying_the_log_resends_the_same_votes_as_messages_that_gossip_treats_as_ne
         }
         for message in sent(&effects) {
             assert_eq!(message.payload, before[0].payload);
-            assert_ne!(message.copy_number, before[0].copy_number);
+            assert_ne!(message.gossip_dedup_nonce, before[0].gossip_dedup_nonce);
         }
         let complete = survived == records.len();
         assert!(!complete || sent(&effects).len() == 1, "{effects:?}");
@@ -806,7 +806,7 @@ fn two_conflicting_own_votes_in_the_log_are_fatal() {
             height: Height(5),
             round: Round(0),
             kind: axolotl_common::VoteKind::Prevote,
-            block,
+            block_hash: block,
             validator: key(1).public(),
         };
         LogRecord {

@@ -28,7 +28,7 @@ pub struct PeerHeartbeat {
     pub is_able_to_vote: bool,
     /// Whether the author asks for frequent empty blocks, because something waits for votes or for
     /// further heights.
-    pub wants_frequent_blocks: bool,
+    pub wants_fast_empty_blocks: bool,
     /// The validators that the author has seen exit.
     pub validators_seen_exiting: Vec<PublicKey>,
 }

@@ -23,21 +23,21 @@ fn idle_validator() -> (Heartbeats, Driver) {
             ..ConsensusTiming::default()
         },
         leader_terms: LeaderTerms {
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             term_blocks: 1_000,
             min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        read_summary: |_| None,
+        read_block_summary: |_| None,
     };
     let heartbeats = Heartbeats::new(&config).unwrap();
     let mut driver = Driver::new(config);
     let start = HeightStart {
         height: Height(5),
         validators: Arc::new(set(0, &[1, 2, 3, 4])),
-        limits: None,
+        consensus_params: None,
         parent_builder: None,
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     };
@@ -56,7 +56,7 @@ fn heartbeat(author: u8, sequence: u64) -> PeerHeartbeat {
         validator: key(author).public(),
         sequence,
         is_able_to_vote: true,
-        wants_frequent_blocks: false,
+        wants_fast_empty_blocks: false,
         validators_seen_exiting: Vec::new(),
     }
 }
@@ -137,7 +137,7 @@ fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
     for (sequence, votes, wants_blocks) in [(2, true, true), (3, false, false)] {
         let asks = PeerHeartbeat {
             is_able_to_vote: votes,
-            wants_frequent_blocks: wants_blocks,
+            wants_fast_empty_blocks: wants_blocks,
             ..heartbeat(4, sequence)
         };
         heartbeats.receive(22 * SECOND, &driver, asks.sign(&chain(), &key(4)));

@@ -22,7 +22,7 @@ fn prevote(height: u64, validator: u8) -> Vote {
         height: Height(height),
         round: Round(0),
         kind: VoteKind::Prevote,
-        block: Some(Hash([1; 32])),
+        block_hash: Some(Hash([1; 32])),
         validator: key(validator).public(),
     }
 }

@@ -32,7 +32,7 @@ fn with<T>(
         forks: ForkSchedule::default(),
         genesis_fork: Fork::PRAGUE,
         params: &ParamsSchedule::default(),
-        fixed_params: &GenesisOnlyParams::default(),
+        genesis_only_params: &GenesisOnlyParams::default(),
     })
 }
 
@@ -61,7 +61,7 @@ fn offer(
 fn numbers(pending: &PendingRecords) -> Vec<u64> {
     let waiting = pending.all().iter();
     waiting
-        .map(|waiting| waiting.signed.record.number.0)
+        .map(|waiting| waiting.signed_record.record.number.0)
         .collect()
 }
 
@@ -123,7 +123,7 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let numbered = |number| signed(record(&in_force, number, None));
     let mut pending = PendingRecords::default();
-    let is_useful = |waiting: &PendingRecord| waiting.signed.record.number == Epoch(2);
+    let is_useful = |waiting: &PendingRecord| waiting.signed_record.record.number == Epoch(2);
     with(&in_force, 10, |at| {
         let mut offer = |number| pending.insert(at, &numbered(number), Duration::ZERO, is_useful);
         for number in [5, 3, 2, 4, 6, 7] {
@@ -140,7 +140,7 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     });
     assert_eq!(numbers(&pending), [2, 5, 6, 7]);
     // A useful one finds room, whatever its number is.
-    let is_useful = |waiting: &PendingRecord| waiting.signed.record.number <= Epoch(3);
+    let is_useful = |waiting: &PendingRecord| waiting.signed_record.record.number <= Epoch(3);
     let offered = with(&in_force, 10, |at| {
         pending.insert(at, &numbered(3), Duration::ZERO, is_useful)
     });
@@ -294,8 +294,8 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
 fn records_of_a_replaced_authority_are_evicted_first_despite_higher_numbers() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let mut appointment = Appointment {
-        generation: 1,
-        key: key(98).public(),
+        authority_generation: 1,
+        authority_key: key(98).public(),
         approvals: Vec::new(),
     };
     appointment.approvals = vec![Approval::new(&chain(), &appointment.decision(), &key(91))];
@@ -338,8 +338,8 @@ fn only_the_latest_valid_parameter_proposal_stays_pending() {
         params(
             number,
             ParamsChange::Set(Box::new(ParamsRequest {
-                values,
-                height: None,
+                new_values: values,
+                activation_height: None,
             })),
         )
     };

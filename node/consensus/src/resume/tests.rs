@@ -15,9 +15,9 @@ fn next() -> HeightStart {
     HeightStart {
         height: Height(5),
         validators: Arc::new(set(1, &[1, 2, 3, 4])),
-        limits: None,
+        consensus_params: None,
         parent_builder: None,
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     }
@@ -32,7 +32,7 @@ fn disk(records: &[LogRecord]) -> StartupDiskState {
         unreadable_log_positions: Vec::new(),
         epoch_records: Vec::new(),
         highest_block_ever_held: Height(4),
-        stored_amnesia: KnownLogLosses::default(),
+        persisted_log_losses: KnownConsensusLogLosses::default(),
     }
 }
 
@@ -47,7 +47,7 @@ fn loss(
 ) -> Option<LossEvidence> {
     Some(
         StartupDecision::decide(&chain(), next, disk, certified.cloned().as_slice())
-            .amnesia
+            .log_losses
             .lost_votes?
             .evidence,
     )
@@ -83,7 +83,7 @@ fn vote(validator: u8, signer: u8, round: u32, kind: VoteKind) -> LogRecord {
         height: Height(5),
         round: Round(round),
         kind,
-        block: Some(BLOCK),
+        block_hash: Some(BLOCK),
         validator: key(validator).public(),
     };
     let signature = key(signer).sign(&vote.sign_bytes(&chain()));
@@ -122,7 +122,7 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
     else {
         panic!("the block was not regained");
     };
-    assert_eq!((certificate.block, &*bytes), (BLOCK, &b"block"[..]));
+    assert_eq!((certificate.block_hash, &*bytes), (BLOCK, &b"block"[..]));
     assert_eq!(certificate.verify(&chain(), &set(1, &[1, 2, 3, 4])), Ok(()));
 
     assert_eq!(with([precommit(3), block(1, 4)]), StartupAction::AwaitSync);
@@ -209,7 +209,7 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
 fn a_node_remembers_across_restarts_that_its_log_lost_votes_unless_it_has_voted_since() {
     for (height, expected) in [(5, Some(LossEvidence::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
-        disk.stored_amnesia.lost_votes = Some(VotesLostFromLog {
+        disk.persisted_log_losses.lost_votes = Some(VotesLostFromLog {
             highest_affected_position: (Epoch(1), Height(height)),
             evidence: LossEvidence::Vote,
         });

@@ -18,10 +18,10 @@ const MAX_CAUGHT_UP_LAG_BLOCKS: u64 = 200;
 pub(crate) struct PeerLivenessView {
     /// The generation of the authority that this node obeys.
     pub(crate) obeyed_authority_generation: u64,
-    /// See [`LocalView::has_fixed_administrators`].
-    pub(crate) has_fixed_administrators: bool,
+    /// See [`LocalView::admins_forbid_replacement`].
+    pub(crate) admins_forbid_replacement: bool,
     /// Whether the chain has adopted the short form of signatures.
-    pub(crate) has_adopted_short_signatures: bool,
+    pub(crate) authority_signs_short_form: bool,
     /// The connected peers that are in this node's epoch, and not far behind its head.
     caught_up_peers: BTreeSet<PublicKey>,
     /// The peers that have closed their connection, or are unfit.
@@ -35,7 +35,7 @@ impl From<&LocalView> for PeerLivenessView {
 
         let mut caught_up_peers = BTreeSet::new();
         let mut down_peers: BTreeSet<_> = node_view
-            .closed_connections
+            .time_since_close_by_peer
             .iter()
             .map(|(key, _)| *key)
             .collect();
@@ -51,8 +51,8 @@ impl From<&LocalView> for PeerLivenessView {
 
         Self {
             obeyed_authority_generation: node_view.obeyed_generation(),
-            has_fixed_administrators: node_view.has_fixed_administrators,
-            has_adopted_short_signatures: node_view.params.newest().short_signatures,
+            admins_forbid_replacement: node_view.admins_forbid_replacement,
+            authority_signs_short_form: node_view.params.newest().authority_signs_short_form,
             caught_up_peers,
             down_peers,
         }

@@ -66,17 +66,17 @@ fn judge(
         chain: &chain(),
         rules: &SeatChangeRules {
             authorities: authorities(),
-            change_delay: DELAY,
+            unapproved_change_delay: DELAY,
             genesis_fork: Fork::PRAGUE,
-            newest_fork: Fork::OSAKA,
+            newest_supported_fork: Fork::OSAKA,
             ..SeatChangeRules::default()
         },
         obeyed_authority_generation: generation,
         validators: &set(0, &[1, 2, 3, 4]),
         is_silent: &is_silent,
         is_live: &|key| !is_silent(key),
-        has_fixed_administrators: false,
-        has_adopted_short_signatures: false,
+        admins_forbid_replacement: false,
+        authority_signs_short_form: false,
     };
     view.judge(signed, known).err().map(|fault| fault.code())
 }
@@ -172,8 +172,8 @@ fn a_validator_key_on_a_new_volume_must_accept_its_seat_like_a_new_node() {
 fn a_record_of_a_replaced_authority_gets_no_vote() {
     let appoint = |generation| {
         let mut appointment = Appointment {
-            generation,
-            key: key(98).public(),
+            authority_generation: generation,
+            authority_key: key(98).public(),
             approvals: Vec::new(),
         };
         let decision = appointment.decision();
@@ -218,8 +218,8 @@ fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay()
     };
     let set = |values| {
         signed(ParamsChange::Set(Box::new(ParamsRequest {
-            values,
-            height: None,
+            new_values: values,
+            activation_height: None,
         })))
     };
     let (none, account) = (ParamsUpdate::default(), Some(AccountAddress([1; 20])));

@@ -5,8 +5,8 @@ use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
 };
 use axolotl_consensus::{
-    DecodeError, KnownLogLosses, LogEntry, LogRecord, LossEvidence, Message, PeerHeartbeat,
-    SignedHeartbeat, VotesLostFromLog,
+    DecodeError, KnownConsensusLogLosses, LogEntry, LogRecord, LossEvidence, Message,
+    PeerHeartbeat, SignedHeartbeat, VotesLostFromLog,
     log_record::{BlockVerdict, StepTimer},
     message::{
         MAX_MESSAGE_OVERHEAD, Payload, PolkaCertificate, Proposal, RoundCertificate,
@@ -24,7 +24,7 @@ fn vote(height: u64, round: u32) -> SignedVote {
             height: Height(height),
             round: Round(round),
             kind: VoteKind::Precommit,
-            block: Some(Hash([0xbb; 32])),
+            block_hash: Some(Hash([0xbb; 32])),
             validator: PublicKey([0xaa; 32]),
         },
         signature: Signature([0xcc; 64]),
@@ -37,7 +37,7 @@ fn proposal(round: u32, valid_round: Option<u32>) -> SignedProposal {
             epoch: Epoch(3),
             height: Height(9),
             round: Round(round),
-            block: Hash([0xbb; 32]),
+            block_hash: Hash([0xbb; 32]),
             valid_round: valid_round.map(Round),
             proposer: PublicKey([0xaa; 32]),
         },
@@ -47,7 +47,7 @@ fn proposal(round: u32, valid_round: Option<u32>) -> SignedProposal {
 
 fn message(payload: Payload) -> Message {
     Message {
-        copy_number: 5,
+        gossip_dedup_nonce: 5,
         payload,
     }
 }
@@ -84,7 +84,7 @@ fn messages_match_their_golden_bytes() {
                 epoch: Epoch(3),
                 height: Height(9),
                 round: Round(2),
-                block: Hash([0xbb; 32]),
+                block_hash: Hash([0xbb; 32]),
                 signatures: signers(),
             }),
             "010500000000000000020300000000000000090000000000000002000000[bb*32]\
@@ -98,7 +98,7 @@ fn messages_match_their_golden_bytes() {
                 kind: RoundCertificateKind::Precommit,
                 signatures: vec![RoundSignature {
                     kind: VoteKind::Precommit,
-                    block: None,
+                    block_hash: None,
                     validator: PublicKey([0xaa; 32]),
                     signature: Signature([0xcc; 64]),
                 }],
@@ -111,7 +111,7 @@ fn messages_match_their_golden_bytes() {
                 epoch: Epoch(3),
                 height: Height(9),
                 round: Round(2),
-                block: Hash([0xbb; 32]),
+                block_hash: Hash([0xbb; 32]),
                 signatures: signers(),
             }),
             "010500000000000000040300000000000000090000000000000002000000[bb*32]\
@@ -132,8 +132,8 @@ fn log_records_match_their_golden_bytes() {
         round: Round(2),
         valid_round: None,
         proposer: PublicKey([0xaa; 32]),
-        block: Hash([0xbb; 32]),
-        valid: true,
+        block_hash: Hash([0xbb; 32]),
+        is_valid: true,
     };
     let timeout = LogEntry::Timeout {
         kind: StepTimer::Precommit,
@@ -181,7 +181,7 @@ fn decoding_rejects_out_of_bounds_malformed_and_unknown_version_input() {
             epoch: Epoch(3),
             height: Height(9),
             round: Round(2),
-            block: Hash([0xbb; 32]),
+            block_hash: Hash([0xbb; 32]),
             signatures: vec![(PublicKey([0xaa; 32]), Signature([0xcc; 64])); signers],
         })
     };
@@ -269,7 +269,7 @@ prop_compose! {
         SignedVote {
             vote: Vote {
                 epoch: Epoch(epoch), height: Height(height), round: Round(round), kind,
-                block: block.map(Hash), validator: PublicKey(validator),
+                block_hash: block.map(Hash), validator: PublicKey(validator),
             },
             signature: Signature(signature.try_into().unwrap()),
         }
@@ -279,7 +279,7 @@ prop_compose! {
 proptest! {
     #[test]
     fn votes_round_trip_through_the_wire_and_log_formats(vote in any_vote(), copy: u64) {
-        let message = Message { copy_number: copy, payload: Payload::Vote(vote) };
+        let message = Message { gossip_dedup_nonce: copy, payload: Payload::Vote(vote) };
         prop_assert_eq!(Message::decode(&message.encode(), LIMIT), Ok(message));
         let record = LogRecord {
             epoch: vote.vote.epoch,
@@ -324,7 +324,7 @@ fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
             validator: PublicKey([0xaa; 32]),
             sequence: 5,
             is_able_to_vote: true,
-            wants_frequent_blocks: false,
+            wants_fast_empty_blocks: false,
             validators_seen_exiting: vec![PublicKey([0xbb; 32])],
         },
         signature: Signature([0xcc; 64]),
@@ -356,15 +356,15 @@ fn stored_amnesia_state_decodes_from_its_golden_bytes() {
             b"\x01\x02\0\0\0\0\0\0\0",
         ]
         .concat();
-        let amnesia = KnownLogLosses {
+        let amnesia = KnownConsensusLogLosses {
             lost_votes: Some(VotesLostFromLog {
                 highest_affected_position: (Epoch(3), Height(9)),
                 evidence: sign,
             }),
-            lost_seal: Some(Epoch(2)),
+            lost_seal_epoch: Some(Epoch(2)),
         };
         assert_eq!(
-            borsh::from_slice::<KnownLogLosses>(&stored).unwrap(),
+            borsh::from_slice::<KnownConsensusLogLosses>(&stored).unwrap(),
             amnesia
         );
     }

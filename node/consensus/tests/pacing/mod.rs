@@ -11,7 +11,7 @@ use crate::{
 };
 
 fn paced(mut setup: Setup) -> Setup {
-    setup.plan.pacing.timing.batch_timeout_ms = Some(DEFAULT_BATCH_TIMEOUT_MS);
+    setup.plan.pacing.timing.light_load_block_pause_ms = Some(DEFAULT_BATCH_TIMEOUT_MS);
     setup
 }
 

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_common::AuthorityMandate;
+use axolotl_common::LastObeyedAuthority;
 use axolotl_common::{
     EpochRecord, Height, PublicKey, SignedRecord, VolumeId,
-    recovery::{Ballot, RegistryPromises},
+    recovery::{Ballot, PromisesToRegistry},
 };
-use axolotl_consensus::{KnownLogLosses, LogEntry, LogRecord, StartupDiskState};
+use axolotl_consensus::{KnownConsensusLogLosses, LogEntry, LogRecord, StartupDiskState};
 use bytes::Bytes;
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -35,15 +35,15 @@ pub(crate) struct Disk {
     pub(crate) rotten: BTreeSet<usize>,
     /// Height of a checkpoint that is ahead of the block log.
     pub(crate) reached: Height,
-    pub(crate) amnesia: KnownLogLosses,
+    pub(crate) amnesia: KnownConsensusLogLosses,
     pub(crate) chain: Chain,
     /// Recovery and forced records whose blocks were lost. They have files of their own.
     epochs: Vec<SignedRecord>,
     pub(crate) volume: VolumeId,
     /// Promises to registries.
-    pub(crate) promises: RegistryPromises,
+    pub(crate) promises: PromisesToRegistry,
     /// The authority whose directive was accepted last.
-    pub(crate) mandate: AuthorityMandate,
+    pub(crate) mandate: LastObeyedAuthority,
     pub(crate) staged: Option<Staged>,
     /// The chain contradicts a record of the authority: this volume is kept, and never votes again.
     pub(crate) conflict: bool,
@@ -58,12 +58,12 @@ impl Disk {
             flushed: 0,
             rotten: BTreeSet::new(),
             reached: chain.origin.height(),
-            amnesia: KnownLogLosses::default(),
+            amnesia: KnownConsensusLogLosses::default(),
             chain,
             epochs: Vec::new(),
             volume,
-            promises: RegistryPromises::default(),
-            mandate: AuthorityMandate::default(),
+            promises: PromisesToRegistry::default(),
+            mandate: LastObeyedAuthority::default(),
             staged: None,
             conflict: false,
             is_full_copy: false,
@@ -138,7 +138,7 @@ impl Disk {
             unreadable_log_positions: holes,
             highest_block_ever_held: self.reached,
             epoch_records: self.epochs.clone(),
-            stored_amnesia: self.amnesia,
+            persisted_log_losses: self.amnesia,
         }
     }
 

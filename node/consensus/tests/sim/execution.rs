@@ -47,7 +47,10 @@ impl AdoptedBlockExecution for Execution<'_> {
         let set = |record: &EpochRecord| ValidatorSet::new(&chain_ref(), record, self.chain.rule);
         Ok(ExecutedAdoptedBlock {
             execution_result: Bytes::copy_from_slice(block),
-            carried_validator_set: decoded.record.as_ref().map(|signed| set(&signed.record)),
+            validators_of_record_in_block: decoded
+                .record
+                .as_ref()
+                .map(|signed| set(&signed.record)),
         })
     }
 }
@@ -94,11 +97,11 @@ impl Chain {
         look(&ChainView {
             chain: &chain_ref(),
             authorities: authorities(),
-            head: self.height(),
+            head_height: self.height(),
             head_hash: self.head(),
             validators: &self.set,
             previous_validators: self.previous.as_deref(),
-            sets: &self.sets,
+            recent_validator_sets: &self.sets,
             block_hash_at: &|height| self.at(height).map(|stored| stored.hash),
         })
     }

@@ -432,9 +432,9 @@ impl Chain {
         HeightStart {
             height: self.height().next(),
             validators: Arc::clone(&self.set),
-            limits: None,
+            consensus_params: None,
             parent_builder: last.map(|b| b.block.builder),
-            named_next_leader: last.and_then(|b| b.block.successor),
+            next_leader_named_by_parent: last.and_then(|b| b.block.successor),
             previous_validators: self.previous.clone(),
             parent_certificate: last.and_then(|b| b.proof.certificate().cloned()),
         }

@@ -145,15 +145,15 @@ impl Node {
             timing,
             leader_terms: terms,
             max_block_bytes: MAX_BLOCK_BYTES,
-            read_summary: ledger::summary,
+            read_block_summary: ledger::summary,
         };
         self.running = Some(Running {
             validator: Validator::new(
                 config,
                 AgentConfig {
                     identity: self.key.clone(),
-                    seat_rules: seats,
-                    planned_record_in: |bytes| Block::decode(bytes)?.record,
+                    seat_change_rules: seats,
+                    read_planned_record_from_block: |bytes| Block::decode(bytes)?.record,
                 },
             ),
             unreplayed: None,
@@ -224,7 +224,7 @@ impl Node {
                 disk,
                 &running.proofs.certificates,
             )
-            .amnesia
+            .log_losses
             .lost_votes
             .is_some(),
             None => running.validator.unfitness().is_some() || running.hang.is_hung(),

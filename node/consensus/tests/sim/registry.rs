@@ -55,7 +55,7 @@ impl Store {
         let genesis = StoredGenesis {
             document,
             hash: Some(chain_ref().genesis_hash),
-            record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
+            genesis_epoch_record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
         };
         Self {
             stored: StoreContents {
@@ -79,7 +79,7 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
                 ..Timings::PRODUCTION
             },
             survivor_fault_model: trust,
-            replaced_data_ttl: KEEP_REPLACED,
+            replaced_validator_data_ttl: KEEP_REPLACED,
             full_history_nodes: Some(FULL_COPIES),
             zones: (0..fleet.map_or(0, |fleet| fleet.zones))
                 .map(zone)

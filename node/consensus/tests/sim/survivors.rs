@@ -33,12 +33,12 @@ impl Lie {
             Self::NoLock => statement.lock = None,
             Self::FarSeal => statement.sealed_epoch.0 += MAX_EPOCH_STEP,
             Self::HigherHead => {
-                statement.head = statement.head.next();
+                statement.head_height = statement.head_height.next();
                 statement.head_hash = Hash([13; 32]);
                 statement.lock = None;
             }
             Self::WeakCertificate => {
-                if let Some(certificate) = &mut statement.certificate {
+                if let Some(certificate) = &mut statement.head_certificate {
                     certificate.signatures.pop();
                 }
             }

@@ -39,7 +39,7 @@ pub(crate) struct Pacing {
 /// Gives a run the exit veto, and one empty block a minute.
 pub(crate) fn with_heartbeats(mut setup: Setup) -> Setup {
     setup.plan.pacing.timing = ConsensusTiming {
-        exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
+        seal_veto_after_exits_ms: Some(DEFAULT_EXIT_VETO_MS),
         empty_block_interval_ms: MAX_IDLE_INTERVAL_MS,
         ..ConsensusTiming::default()
     };
@@ -191,7 +191,7 @@ pub(crate) fn one_sealed_two_back(seed: u64) -> Setup {
         loss,
     ));
     // After the full veto, a survivor seals without a witness.
-    setup.plan.pacing.timing.exit_veto_ms = None;
+    setup.plan.pacing.timing.seal_veto_after_exits_ms = None;
     setup
 }
 

@@ -17,7 +17,7 @@ pub struct CommitMeter(Arc<Mutex<CommitCounts>>);
 #[derive(Debug, Default)]
 struct CommitCounts {
     /// The height of the last published head.
-    height: Height,
+    head_height: Height,
     /// The number of transactions that this process has committed.
     committed_transactions: u64,
     /// When the current wait started.
@@ -64,10 +64,10 @@ impl CommitMeter {
 
         // An epoch change reports the head again at the same height. No block was added, so the
         // pending transactions are still waiting.
-        if counts.height == height {
+        if counts.head_height == height {
             return;
         }
-        counts.height = height;
+        counts.head_height = height;
         counts.committed_transactions += transaction_count as u64;
 
         // Record how long transactions waited for this block. If some are still pending, measure
@@ -93,8 +93,8 @@ impl CommitMeter {
 
         let to_millis = |wait: Duration| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         CommitReport {
-            transactions: counts.committed_transactions,
-            longest_wait_ms: counts.longest_transaction_wait.take().map(to_millis),
+            committed_transactions: counts.committed_transactions,
+            longest_wait_for_block_ms: counts.longest_transaction_wait.take().map(to_millis),
         }
     }
 }

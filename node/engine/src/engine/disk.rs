@@ -6,8 +6,8 @@ use std::path::Path;
 use axolotl_chain::{Chain, StorageError};
 use axolotl_common::{FrontierProofs, Height, SignedRecord, ValidatorSet};
 use axolotl_consensus::{
-    KnownLogLosses, LogEntry, LogRecord, StartupAction, StartupDecision, StartupDiskState,
-    agent::Unfitness, proven_block,
+    KnownConsensusLogLosses, LogEntry, LogRecord, StartupAction, StartupDecision, StartupDiskState,
+    agent::UnfitToVoteReason, proven_block,
 };
 use axolotl_ledger::{Block, block::has_record, peek_header};
 use axolotl_storage::{
@@ -17,7 +17,7 @@ use axolotl_storage::{
 
 use super::{EngineError, next_height_start};
 
-/// Name of the file in the data directory that holds the [`KnownLogLosses`]. It exists only while the
+/// Name of the file in the data directory that holds the [`KnownConsensusLogLosses`]. It exists only while the
 /// consensus log is known to have lost something.
 const AMNESIA_RECORD: &str = "amnesia";
 
@@ -25,13 +25,13 @@ const AMNESIA_RECORD: &str = "amnesia";
 #[derive(Clone, Debug)]
 pub struct PreviousRunState {
     /// What the files in the data directory hold.
-    pub evidence: StartupDiskState,
+    pub disk_state: StartupDiskState,
     /// Why this volume must never vote again.
-    pub volume_unfitness: Option<Unfitness>,
+    pub volume_unfit_reason: Option<UnfitToVoteReason>,
     /// The registry's proofs of the frontier, not yet verified.
-    pub frontier_proofs: FrontierProofs,
+    pub unverified_frontier_proofs: FrontierProofs,
     /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
-    pub is_held_as_old_copy: bool,
+    pub is_voting_forbidden_as_old_copy: bool,
 }
 
 impl PreviousRunState {
@@ -64,15 +64,15 @@ impl PreviousRunState {
 
         let stored_amnesia = read_amnesia(data_dir)?;
         let volume_unfitness = if !data_dir.log_matches_volume() {
-            Some(Unfitness::MissingLog)
+            Some(UnfitToVoteReason::MissingLog)
         } else if log.has_lost_kept() || stored_amnesia.is_none() {
             // The node has lost either its seal (its promise to stop voting in an epoch) or the
             // file that lists which votes its log has lost. It cannot know where voting is safe.
-            Some(Unfitness::DamagedLog)
+            Some(UnfitToVoteReason::DamagedLog)
         } else {
             data_dir
                 .record(CONFLICT_RECORD)?
-                .map(|detail| Unfitness::Conflict {
+                .map(|detail| UnfitToVoteReason::Conflict {
                     detail: String::from_utf8_lossy(&detail).into_owned(),
                 })
         };
@@ -84,13 +84,13 @@ impl PreviousRunState {
             log_records,
             unreadable_log_positions: log_holes,
             highest_block_ever_held: chain.logged_height(),
-            stored_amnesia: stored_amnesia.unwrap_or_default(),
+            persisted_log_losses: stored_amnesia.unwrap_or_default(),
         };
         Ok(Self {
-            evidence,
-            volume_unfitness,
-            frontier_proofs: FrontierProofs::default(),
-            is_held_as_old_copy: false,
+            disk_state: evidence,
+            volume_unfit_reason: volume_unfitness,
+            unverified_frontier_proofs: FrontierProofs::default(),
+            is_voting_forbidden_as_old_copy: false,
         })
     }
 
@@ -99,8 +99,8 @@ impl PreviousRunState {
         let mut decision = StartupDecision::decide(
             &chain.spec().chain,
             &next_height_start(chain),
-            &self.evidence,
-            &self.frontier_proofs.certificates,
+            &self.disk_state,
+            &self.unverified_frontier_proofs.certificates,
         );
 
         // If the head block is damaged on disk, wait for sync to fetch it again. The node needs
@@ -113,9 +113,9 @@ impl PreviousRunState {
 }
 
 /// Reads what the consensus log is known to have lost. Returns `None` if that file is damaged.
-fn read_amnesia(data_dir: &DataDir) -> Result<Option<KnownLogLosses>, DataDirError> {
+fn read_amnesia(data_dir: &DataDir) -> Result<Option<KnownConsensusLogLosses>, DataDirError> {
     match data_dir.record(AMNESIA_RECORD) {
-        Ok(None) => Ok(Some(KnownLogLosses::default())),
+        Ok(None) => Ok(Some(KnownConsensusLogLosses::default())),
         Ok(Some(bytes)) => Ok(borsh::from_slice(&bytes).ok()),
         Err(DataDirError::Damaged { .. }) => Ok(None),
         Err(error) => Err(error),
@@ -229,7 +229,7 @@ fn validators_of_height(
         Some(signed) => Some(ValidatorSet::new(
             &spec.chain,
             &signed.record,
-            spec.genesis.axolotl().quorum,
+            spec.genesis.axolotl().quorum_rule,
         )),
         None => chain.epochs().validators_at(height).ok(),
     }
@@ -238,9 +238,9 @@ fn validators_of_height(
 /// Durably stores what the consensus log has lost, or removes the file if nothing is lost any more.
 pub(super) fn persist_amnesia(
     data_dir: &DataDir,
-    amnesia: KnownLogLosses,
+    amnesia: KnownConsensusLogLosses,
 ) -> Result<(), DataDirError> {
-    if amnesia == KnownLogLosses::default() {
+    if amnesia == KnownConsensusLogLosses::default() {
         tracing::info!(
             "no validator holds a vote of this node that its log lacks; it is fit to vote again"
         );

@@ -99,10 +99,10 @@ pub(super) struct HeavyTransactionNotices {
     /// The announced blocks, which are kept until this node reaches their height. An announcement
     /// arrives early if the leader commits the parent block before this node does.
     announced_blocks: BTreeMap<PublicKey, HeavyBlockAnnouncement>,
-    set_aside_by_validator: BTreeMap<PublicKey, BTreeSet<B256>>,
+    heavy_tx_hashes_by_reporter: BTreeMap<PublicKey, BTreeSet<B256>>,
     /// When this node's own notice was last due, and how many transactions it had set aside by
     /// then.
-    last_own_notice: (Now, u64),
+    last_own_notice_time_and_tx_count: (Now, u64),
 }
 
 impl HeavyTransactionNotices {
@@ -130,7 +130,7 @@ impl HeavyTransactionNotices {
             HeavyTransactionNotice::SetAside(hashes) => {
                 // Forget the lists sent by former validators. Also forget the previous list from
                 // this sender, or the count below would include the sender twice.
-                self.set_aside_by_validator
+                self.heavy_tx_hashes_by_reporter
                     .retain(|author, _| validators.contains(author) && *author != from);
 
                 // Drop a transaction once f + 1 validators report it as too slow, but require at
@@ -138,7 +138,7 @@ impl HeavyTransactionNotices {
                 let required_validators = validators.blocking_minority().max(2);
                 for hash in hashes.iter().filter(|hash| txpool.contains(hash)) {
                     let other_validators = self
-                        .set_aside_by_validator
+                        .heavy_tx_hashes_by_reporter
                         .values()
                         .filter(|other_hashes| other_hashes.contains(hash))
                         .count();
@@ -147,7 +147,7 @@ impl HeavyTransactionNotices {
                     }
                 }
 
-                self.set_aside_by_validator.insert(from, hashes);
+                self.heavy_tx_hashes_by_reporter.insert(from, hashes);
             }
         }
     }
@@ -173,11 +173,11 @@ impl HeavyTransactionNotices {
         txpool: &TxPool,
     ) -> Option<HeavyTransactionNotice> {
         let set_aside_count = txpool.counters().set_aside.get();
-        let (last_sent_at, count_when_sent) = self.last_own_notice;
+        let (last_sent_at, count_when_sent) = self.last_own_notice_time_and_tx_count;
         if set_aside_count == count_when_sent && now < last_sent_at + REPEAT_INTERVAL {
             return None;
         }
-        self.last_own_notice = (now, set_aside_count);
+        self.last_own_notice_time_and_tx_count = (now, set_aside_count);
 
         let hashes = BTreeSet::from_iter(txpool.last_set_aside(MAX_SET_ASIDE_HASHES));
         (!hashes.is_empty()).then_some(HeavyTransactionNotice::SetAside(hashes))

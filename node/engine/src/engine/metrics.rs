@@ -26,9 +26,9 @@ pub struct EngineMetrics {
     block_publish_durations: Histogram,
     rounds_beyond_first: Counter,
     proposals_ahead_of_clock: Counter,
-    finality: FinalityTimes,
-    commits: CommitMeter,
-    spans: Spans,
+    finality_times: FinalityTimes,
+    commit_meter: CommitMeter,
+    tracing_spans: Spans,
 }
 
 fn duration_histogram() -> Histogram {
@@ -44,9 +44,9 @@ impl Default for EngineMetrics {
             block_publish_durations: duration_histogram(),
             rounds_beyond_first: Counter::default(),
             proposals_ahead_of_clock: Counter::default(),
-            finality: FinalityTimes::default(),
-            commits: CommitMeter::default(),
-            spans: Spans::default(),
+            finality_times: FinalityTimes::default(),
+            commit_meter: CommitMeter::default(),
+            tracing_spans: Spans::default(),
         }
     }
 }
@@ -54,12 +54,15 @@ impl Default for EngineMetrics {
 impl EngineMetrics {
     /// Makes the engine record in `spans` when transactions are executed and committed.
     pub fn with_spans(self, spans: Spans) -> Self {
-        Self { spans, ..self }
+        Self {
+            tracing_spans: spans,
+            ..self
+        }
     }
 
     /// Returns the tracing spans of transactions.
     pub(super) fn spans(&self) -> &Spans {
-        &self.spans
+        &self.tracing_spans
     }
 
     /// Records how long a job of the worker took.
@@ -88,17 +91,17 @@ impl EngineMetrics {
     pub(super) fn record_commit(&self, proposed_at: Instant) {
         let now = Instant::now();
         let duration = now.saturating_duration_since(proposed_at);
-        self.finality.add(now, duration);
+        self.finality_times.add(now, duration);
     }
 
     /// Returns how long recent blocks took from proposal to commit.
     pub fn finality(&self) -> &FinalityTimes {
-        &self.finality
+        &self.finality_times
     }
 
     /// Returns the meter of committed transactions and their waits.
     pub fn commits(&self) -> &CommitMeter {
-        &self.commits
+        &self.commit_meter
     }
 
     /// Counts the rounds that a decided block needed beyond the first, which is round 0.

@@ -51,7 +51,7 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, StateSyncDownload};
-use axolotl_common::AuthorityMandate;
+use axolotl_common::LastObeyedAuthority;
 use axolotl_common::{
     Approval, Epoch, EquivocationEvidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
     SignedRecord, VolumeId,
@@ -60,8 +60,8 @@ use axolotl_common::{
     registry_api::{BlockProposalFaultReport, Directive},
 };
 use axolotl_consensus::{
-    AmnesiaAnswer, BlockProposalFault, HeightStart,
-    agent::{DirectiveAnswer, DirectiveError, DirectiveResendKind, Unfitness},
+    AmnesiaCheckAnswer, BlockProposalFault, HeightStart,
+    agent::{DirectiveAnswer, DirectiveError, DirectiveResendKind, UnfitToVoteReason},
     seats::SeatChangeObjection,
 };
 use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
@@ -136,7 +136,7 @@ enum RunnerMessage {
     /// What a peer's status reports about this node: the highest vote by this node that the peer
     /// holds, and this node's signed note that it has sealed an epoch.
     HighestVote {
-        answer: Box<AmnesiaAnswer>,
+        answer: Box<AmnesiaCheckAnswer>,
         seal: Option<SignedSealNote>,
     },
     /// The registry's proofs of the frontier, not yet verified.
@@ -194,18 +194,18 @@ pub struct EngineStatus {
     pub is_voting: bool,
     /// The height that the chain must reach before consensus starts, because this node once had
     /// that block. `None` once consensus has started.
-    pub height_to_regain: Option<Height>,
+    pub height_to_resync_before_voting: Option<Height>,
     /// The height of a block that this node once had, because it signed a vote for the next height
     /// that its log has lost.
-    pub height_proved_by_lost_vote: Option<Height>,
+    pub past_head_implied_by_lost_vote: Option<Height>,
     /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
-    pub is_held_as_old_copy: bool,
+    pub is_voting_forbidden_as_old_copy: bool,
     /// The epoch of the newest planned record that is not yet in a block.
-    pub newest_pending_epoch: Option<Epoch>,
+    pub newest_pending_record_epoch: Option<Epoch>,
     /// All planned records that are not yet in a block.
     pub pending_records: Vec<PendingRecordStatus>,
     /// Why this node must not vote from this volume.
-    pub unfitness: Option<Unfitness>,
+    pub unfit_reason: Option<UnfitToVoteReason>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub sealed_epoch: Option<Epoch>,
     /// The validators, or the authority, that this process has seen equivocate. Holds at most
@@ -218,7 +218,7 @@ pub struct EngineStatus {
     pub block_proposal_faults: BTreeMap<PublicKey, BlockProposalFaultCounts>,
     /// The number of rounds that this process saw end without a decision, by proposer. Holds at
     /// most [`MAX_MEMBERS`] keys.
-    pub missed_rounds: BTreeMap<PublicKey, u64>,
+    pub undecided_rounds_by_proposer: BTreeMap<PublicKey, u64>,
     /// The length to which slow executions have extended the timeouts of this height, or zero.
     pub timeout_after_slow_execution: Duration,
     /// Since when there has been work that no block has included.
@@ -233,9 +233,9 @@ pub struct EngineStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingRecordStatus {
     /// The record.
-    pub signed: Arc<SignedRecord>,
+    pub signed_record: Arc<SignedRecord>,
     /// Why this node would not yet vote for a block with the record.
-    pub seat_fault: Option<SeatChangeObjection>,
+    pub objection_to_voting: Option<SeatChangeObjection>,
 }
 
 /// Counts the proposals of one validator that this process could not vote for.
@@ -244,7 +244,7 @@ pub struct BlockProposalFaultCounts {
     /// Blocks that were not valid.
     pub invalid_blocks: u64,
     /// Blocks whose execution did not end within their round.
-    pub not_in_time: u64,
+    pub blocks_not_executed_in_time: u64,
     /// Signed blocks whose contents did not arrive within their round.
     pub withheld_blocks: u64,
 }
@@ -257,16 +257,19 @@ impl EngineStatus {
             .map(|(validator, faults)| BlockProposalFaultReport {
                 validator: *validator,
                 invalid_blocks: faults.invalid_blocks,
-                not_in_time: faults.not_in_time,
+                blocks_not_executed_in_time: faults.blocks_not_executed_in_time,
                 withheld_blocks: faults.withheld_blocks,
             })
             .collect()
     }
 
     fn count_missed_round(&mut self, proposer: PublicKey) {
-        let has_entry = self.missed_rounds.contains_key(&proposer);
-        if has_entry || self.missed_rounds.len() < MAX_MEMBERS {
-            *self.missed_rounds.entry(proposer).or_default() += 1;
+        let has_entry = self.undecided_rounds_by_proposer.contains_key(&proposer);
+        if has_entry || self.undecided_rounds_by_proposer.len() < MAX_MEMBERS {
+            *self
+                .undecided_rounds_by_proposer
+                .entry(proposer)
+                .or_default() += 1;
         }
     }
 
@@ -280,7 +283,7 @@ impl EngineStatus {
         let faults = self.block_proposal_faults.entry(proposer).or_default();
         match fault {
             BlockProposalFault::Invalid => faults.invalid_blocks += 1,
-            BlockProposalFault::NotInTime => faults.not_in_time += 1,
+            BlockProposalFault::NotInTime => faults.blocks_not_executed_in_time += 1,
             BlockProposalFault::Withheld => faults.withheld_blocks += 1,
         }
     }
@@ -295,7 +298,7 @@ pub struct EngineParts {
     /// The txpool.
     pub txpool: TxPool,
     /// The consensus log.
-    pub log: ConsensusLog,
+    pub consensus_log: ConsensusLog,
     /// What the previous run of this node left on disk.
     pub previous_run: PreviousRunState,
     /// The ID of this node's data directory.
@@ -305,11 +308,11 @@ pub struct EngineParts {
     /// How often the data directory has been started.
     pub incarnation: u64,
     /// The data that the network reports to peers, which the engine keeps up to date.
-    pub status_facts: SharedPeerStatusData,
+    pub peer_status_data: SharedPeerStatusData,
     /// The data directory, which stores the promises made in a recovery.
     pub data_dir: Arc<DataDir>,
     /// The authority whose directives the node has obeyed.
-    pub mandate: watch::Receiver<AuthorityMandate>,
+    pub last_obeyed_authority: watch::Receiver<LastObeyedAuthority>,
     /// The metrics, which the caller registers.
     pub metrics: EngineMetrics,
 }
@@ -322,9 +325,9 @@ pub struct Engine {
     inbox_budget: InboxBudget,
     worker_jobs: mpsc::Sender<WorkerJob>,
     chain: Chain,
-    status_facts: SharedPeerStatusData,
+    peer_status_data: SharedPeerStatusData,
     status: watch::Receiver<EngineStatus>,
-    height_seen_ahead: watch::Receiver<Height>,
+    highest_peer_height_seen: watch::Receiver<Height>,
     /// The runtime of the runner's thread, once that thread has started.
     runner_runtime: Arc<SetOnce<Handle>>,
 }
@@ -348,7 +351,7 @@ impl Engine {
         let (outcome_sender, outcome_receiver) = oneshot::channel();
 
         let chain = parts.chain.clone();
-        let status_facts = Arc::clone(&parts.status_facts);
+        let status_facts = Arc::clone(&parts.peer_status_data);
         let worker = BlockWorker::new(
             parts.chain.clone(),
             parts.txpool.clone(),
@@ -359,7 +362,7 @@ impl Engine {
 
         let previous_run = parts.previous_run.clone();
         let (runner, status) = EngineRunner::new(parts, job_sender.clone())?;
-        let height_seen_ahead = runner.height_seen_ahead.subscribe();
+        let height_seen_ahead = runner.highest_peer_height_seen.subscribe();
 
         spawn_thread("worker", move || worker.run(jobs))?;
 
@@ -396,9 +399,9 @@ impl Engine {
             inbox_budget: InboxBudget::new(MAX_INBOX_BYTES),
             worker_jobs: job_sender,
             chain,
-            status_facts,
+            peer_status_data: status_facts,
             status,
-            height_seen_ahead,
+            highest_peer_height_seen: height_seen_ahead,
             runner_runtime,
         };
         Ok((engine, outcome_receiver))
@@ -414,13 +417,13 @@ impl Engine {
 
     /// Records whether the task that watches this engine from outside considers it hung.
     pub fn set_hung(&self, is_hung: bool) {
-        self.status_facts.lock().is_hung = is_hung;
+        self.peer_status_data.lock().is_hung = is_hung;
     }
 
     /// Returns the value last passed to [`Self::set_hung`]. While the engine is hung,
     /// [`Self::status`] is stale.
     pub fn is_hung(&self) -> bool {
-        self.status_facts.lock().is_hung
+        self.peer_status_data.lock().is_hung
     }
 
     /// Queues a consensus message from a peer.
@@ -457,12 +460,12 @@ impl Engine {
 
     /// Queues a peer's report of this node's highest vote and seal, if the report can matter to the
     /// runner. A full inbox drops the report, which is harmless because peers repeat their status.
-    pub fn deliver_highest_vote(&self, answer: AmnesiaAnswer, seal: Option<SignedSealNote>) {
+    pub fn deliver_highest_vote(&self, answer: AmnesiaCheckAnswer, seal: Option<SignedSealNote>) {
         let is_relevant = {
             let status = self.status.borrow();
             let may_reveal_lost_vote = status.is_validator && answer.highest_vote.is_some();
             let may_reveal_lost_seal =
-                seal.is_some_and(|seal| status.sealed_epoch < Some(seal.epoch));
+                seal.is_some_and(|seal| status.sealed_epoch < Some(seal.sealed_epoch));
             status.awaits_amnesia_check || may_reveal_lost_vote || may_reveal_lost_seal
         };
 
@@ -486,7 +489,7 @@ impl Engine {
     /// Lets this validator vote again, if it started under the registry's hold as a suspected old
     /// copy.
     pub fn release_hold(&self) {
-        if self.status.borrow().is_held_as_old_copy {
+        if self.status.borrow().is_voting_forbidden_as_old_copy {
             drop(self.inbox.try_send(RunnerMessage::HoldReleased));
         }
     }
@@ -505,7 +508,7 @@ impl Engine {
         };
         let failure = |error: DirectiveError| DirectiveAnswer {
             outcome: Err(error),
-            recovery: (!is_planned_record).then(Box::default),
+            recovery_answer: (!is_planned_record).then(Box::default),
         };
 
         let (reply, answer) = oneshot::channel();
@@ -583,7 +586,7 @@ impl Engine {
         let pending_records = self.status.borrow().pending_records.clone();
         let approved_record = pending_records
             .iter()
-            .map(|pending| &pending.signed)
+            .map(|pending| &pending.signed_record)
             .find(|signed| signed.record.hash(&spec.chain) == record_hash);
         let Some(signed) = approved_record else {
             return true;
@@ -626,7 +629,7 @@ impl Engine {
     /// Reports a newly connected peer, which may lack the pending epoch record or the one in force.
     /// If the inbox is full, the peer gets the record when this node next repeats it.
     pub fn peer_connected(&self, peer: PublicKey) {
-        let has_pending_record = self.status.borrow().newest_pending_epoch.is_some();
+        let has_pending_record = self.status.borrow().newest_pending_record_epoch.is_some();
         if has_pending_record || self.chain.recovery().newest_record().is_some() {
             drop(self.inbox.try_send(RunnerMessage::PeerConnected(peer)));
         }
@@ -691,7 +694,7 @@ impl Engine {
 
     /// Returns when the votes of each validator last arrived at this node.
     pub fn vote_arrivals(&self) -> VoteArrivals {
-        let facts = self.status_facts.lock();
+        let facts = self.peer_status_data.lock();
         facts.vote_arrivals.clone()
     }
 
@@ -704,7 +707,7 @@ impl Engine {
     /// behind. Unlike the status, which changes several times per height, this value does not wake
     /// its subscribers while the node is caught up.
     pub fn height_seen_ahead(&self) -> watch::Receiver<Height> {
-        self.height_seen_ahead.clone()
+        self.highest_peer_height_seen.clone()
     }
 }
 
@@ -736,15 +739,15 @@ fn next_height_start(chain: &Chain) -> HeightStart {
         min_block_interval_ms: params.min_block_interval_ms,
         empty_block_interval_ms: params.empty_block_interval_ms,
         max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
-        fixed_fee_gas_limit: is_fee_fixed.then_some(params.gas_limit),
+        gas_limit_if_fee_is_fixed: is_fee_fixed.then_some(params.gas_limit),
     };
 
     HeightStart {
-        limits: Some(limits),
+        consensus_params: Some(limits),
         height: head.height().next(),
         validators: Arc::clone(&head.validators),
-        parent_builder: head.last_builder,
-        named_next_leader: axolotl_ledger::block::successor_of(&head.header),
+        parent_builder: head.block_builder,
+        next_leader_named_by_parent: axolotl_ledger::block::successor_of(&head.header),
         previous_validators: head.previous_validators.clone(),
         parent_certificate: head.certificate.clone(),
     }

@@ -58,7 +58,7 @@ fn body_of(mut block: &[u8]) -> Option<&[u8]> {
 
 /// Decides which previews are executed, and when their execution is cancelled.
 #[derive(Debug, Default)]
-pub(super) struct PreviewScheduler {
+pub(super) struct BlockPreviewScheduler {
     /// The highest height for which a preview was admitted or a proposal was checked. A further
     /// preview for that height would only delay the commit.
     highest_height_executed: Height,
@@ -66,7 +66,7 @@ pub(super) struct PreviewScheduler {
     running_preview: Option<(Bytes, Arc<JobControl>)>,
 }
 
-impl PreviewScheduler {
+impl BlockPreviewScheduler {
     /// Admits at most one preview per height, and only from the leader. Returns the preview's
     /// height, its encoded block, and the control for its execution.
     pub(super) fn admit(

@@ -1,7 +1,7 @@
 //! Stores this node's promises: which registry it obeys, and the ballot below which it refuses to
 //! take part in a recovery. A promise is durable before the node answers the registry.
 
-use axolotl_common::{legacy, recovery::RegistryPromises};
+use axolotl_common::{legacy, recovery::PromisesToRegistry};
 use axolotl_storage::{DataDir, data_dir::DataDirError};
 
 /// Name of the file in the data directory that holds the promises.
@@ -21,7 +21,7 @@ pub enum PromiseStoreError {
 /// The promises that the data directory holds, with a copy in memory.
 #[derive(Debug)]
 pub(super) struct PromiseStore {
-    promises: RegistryPromises,
+    promises: PromisesToRegistry,
 }
 
 impl PromiseStore {
@@ -32,13 +32,13 @@ impl PromiseStore {
     pub(super) fn open(data_dir: &DataDir) -> Result<Self, PromiseStoreError> {
         let promises = match data_dir.record(PROMISES_RECORD)? {
             Some(bytes) => legacy::decode_promises(&bytes)?,
-            None => RegistryPromises::default(),
+            None => PromisesToRegistry::default(),
         };
         Ok(Self { promises })
     }
 
     /// Returns the promises.
-    pub(super) fn get(&self) -> RegistryPromises {
+    pub(super) fn get(&self) -> PromisesToRegistry {
         self.promises
     }
 
@@ -49,7 +49,7 @@ impl PromiseStore {
     pub(super) fn persist(
         &mut self,
         data_dir: &DataDir,
-        promises: RegistryPromises,
+        promises: PromisesToRegistry,
     ) -> Result<(), PromiseStoreError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
         data_dir.write_record(PROMISES_RECORD, &bytes)?;
@@ -80,11 +80,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let start = start(1, 1);
         let attempt = 4;
-        let met = RegistryPromises::default()
+        let met = PromisesToRegistry::default()
             .accept_registry(&[start], false)
             .unwrap();
-        let promised = met.promise(&Ballot { start, attempt }).unwrap();
-        let mut before = RegistryPromises::default();
+        let promised = met
+            .promise(&Ballot {
+                registry_start: start,
+                attempt,
+            })
+            .unwrap();
+        let mut before = PromisesToRegistry::default();
         for next in [met, promised] {
             let data = DataDir::open(dir.path()).unwrap();
             let mut kept = PromiseStore::open(&data).unwrap();

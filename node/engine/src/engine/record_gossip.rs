@@ -14,14 +14,14 @@ const NEWER_RELEASE_REQUEST_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST
 
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
 struct GossipedRecordMessage {
-    copy_number: u64,
+    gossip_dedup_nonce: u64,
     request: Vec<u8>,
 }
 
 /// Encodes a gossip message.
 pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
     let message = GossipedRecordMessage {
-        copy_number: copy,
+        gossip_dedup_nonce: copy,
         request: encode_record(record).to_vec(),
     };
     borsh::to_vec(&message).expect("writing to a Vec does not fail")
@@ -70,7 +70,7 @@ mod tests {
         let with = |request: &[u8]| {
             let request = request.to_vec();
             borsh::to_vec(&GossipedRecordMessage {
-                copy_number: 1,
+                gossip_dedup_nonce: 1,
                 request,
             })
             .unwrap()

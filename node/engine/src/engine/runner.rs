@@ -21,7 +21,7 @@ use std::{
 };
 
 use axolotl_chain::{Chain, Head};
-use axolotl_common::AuthorityMandate;
+use axolotl_common::LastObeyedAuthority;
 use axolotl_common::{
     CommitCertificate, Frontier, FrontierGap, FrontierProofs, Hash, Height, KeyPair, PublicKey,
     Round, membership::MAX_MEMBERS, registry_api::Directive,
@@ -30,7 +30,7 @@ use axolotl_consensus::{
     BlockSummary, ConsensusConfig, DeferredRelays, Effect, Input, LeaderTerms, LogEntry, Message,
     MessageAdmission, PendingFrontierProofs, RelayLimiter, SignedHeartbeat, StartupAction,
     TimerKind, Validator,
-    agent::{AgentConfig, AgentEvent, ReplyTicket, Unfitness},
+    agent::{AgentConfig, AgentEvent, ReplyTicket, UnfitToVoteReason},
     message::Payload,
     order_as_one_turn,
     seats::SeatChangeRules,
@@ -53,10 +53,10 @@ use super::{
     elapsed_since,
     heavy::{HeavyTransactionNotice, HeavyTransactionNotices},
     next_height_start,
-    previews::{self, PreviewScheduler},
+    previews::{self, BlockPreviewScheduler},
     promises::PromiseStore,
     timers::Timers,
-    worker::{CheckLimit, JobControl, WorkerJob, WorkerOutput},
+    worker::{BlockCheckTimeLimit, JobControl, WorkerJob, WorkerOutput},
 };
 
 /// A delay long enough to stand for "no timer is set".
@@ -75,10 +75,10 @@ const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The state of the engine's event loop.
 pub(super) struct EngineRunner {
     validator: Validator,
-    frontier_proofs: PendingFrontierProofs,
+    unverified_frontier_proofs: PendingFrontierProofs,
     relay_limiter: RelayLimiter,
     deferred_relays: DeferredRelays,
-    log: ConsensusLog,
+    consensus_log: ConsensusLog,
     network: Network,
     chain: Chain,
     txpool: TxPool,
@@ -88,27 +88,27 @@ pub(super) struct EngineRunner {
     started_at: Instant,
     key: PublicKey,
     /// The value of the last [`Input::HasWork`].
-    has_pending_work: bool,
+    has_content_for_block: bool,
     /// The value of the last [`Input::HasOnlyHeavyWork`].
-    has_only_heavy_work: bool,
+    has_only_heavy_transactions: bool,
     commit_meter: CommitMeter,
     /// The height and round of the last requested build, and the control that cancels it.
-    requested_build: Option<((Height, Round), Arc<JobControl>)>,
+    requested_block_build: Option<((Height, Round), Arc<JobControl>)>,
     /// The block of the last requested check, and the control that cancels it.
-    requested_check: Option<(Hash, Arc<JobControl>)>,
+    requested_block_check: Option<(Hash, Arc<JobControl>)>,
     /// The control that cancels this node's own build of the leader's heavy block.
     heavy_build_control: Option<Arc<JobControl>>,
-    heavy_notices: HeavyTransactionNotices,
-    previews: PreviewScheduler,
+    heavy_transaction_notices: HeavyTransactionNotices,
+    block_previews: BlockPreviewScheduler,
     /// When consensus last got the round-trip times to peers.
-    round_trips_fed_at: Option<Instant>,
+    peer_rtts_given_to_consensus_at: Option<Instant>,
     /// Why this volume must not vote in any epoch.
-    volume_unfitness: Option<Unfitness>,
+    volume_unfit_reason: Option<UnfitToVoteReason>,
     data_dir: Arc<DataDir>,
     /// This node's promises to registries.
-    promises: PromiseStore,
+    promises_to_registry: PromiseStore,
     /// The generation of the authority that this node obeys.
-    mandate: watch::Receiver<AuthorityMandate>,
+    last_obeyed_authority: watch::Receiver<LastObeyedAuthority>,
     /// The agent's long tasks: at most one that is current, and any that have exceeded their time.
     agent_tasks: JoinSet<AgentEvent>,
     /// The callers that wait for an answer from the agent.
@@ -118,10 +118,10 @@ pub(super) struct EngineRunner {
     /// Held while this node is about to stop and is still the leader. Dropping the sender lets the
     /// shutdown continue.
     leadership_handed_over: Option<oneshot::Sender<()>>,
-    status_facts: SharedPeerStatusData,
+    peer_status_data: SharedPeerStatusData,
     status: watch::Sender<EngineStatus>,
     /// The highest height that other nodes were seen deciding while this node was behind.
-    pub(super) height_seen_ahead: watch::Sender<Height>,
+    pub(super) highest_peer_height_seen: watch::Sender<Height>,
 }
 
 /// The results of consecutive consensus messages, collected so that they share one sync of the log.
@@ -146,15 +146,15 @@ impl EngineRunner {
         // If the data directory cannot be trusted (e.g. its consensus log is damaged), voting could
         // double-sign. Give consensus a random key instead: that key is in no validator set, so the
         // node follows the chain without voting.
-        let signing_key = if parts.previous_run.volume_unfitness.is_some() {
+        let signing_key = if parts.previous_run.volume_unfit_reason.is_some() {
             KeyPair::generate()
         } else {
             parts.key
         };
         let agent_config = AgentConfig {
             identity,
-            seat_rules: SeatChangeRules::from(&spec.genesis),
-            planned_record_in: axolotl_ledger::read_planned,
+            seat_change_rules: SeatChangeRules::from(&spec.genesis),
+            read_planned_record_from_block: axolotl_ledger::read_planned,
         };
         let consensus_config = ConsensusConfig {
             chain: spec.chain,
@@ -164,12 +164,13 @@ impl EngineRunner {
             leader_terms: LeaderTerms::from(&spec.genesis),
             max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
             incarnation: parts.incarnation,
-            read_summary: read_block_summary,
+            read_block_summary,
         };
 
         // The limiter drops a message that is repeated within its interval. Make that half the
         // interval at which validators rebroadcast, so that honest rebroadcasts are relayed.
-        let relay_limiter = RelayLimiter::new(Duration::from_millis(timing.rebroadcast_ms / 2));
+        let relay_limiter =
+            RelayLimiter::new(Duration::from_millis(timing.rebroadcast_interval_ms / 2));
 
         let next = next_height_start(&parts.chain);
         let (status, status_receiver) = watch::channel(EngineStatus {
@@ -178,17 +179,17 @@ impl EngineRunner {
             epoch: next.validators.epoch(),
             is_validator: next.validators.contains(&key),
             is_voting: false,
-            height_to_regain: Some(parts.chain.logged_height()),
-            height_proved_by_lost_vote: None,
-            is_held_as_old_copy: parts.previous_run.is_held_as_old_copy,
-            newest_pending_epoch: None,
+            height_to_resync_before_voting: Some(parts.chain.logged_height()),
+            past_head_implied_by_lost_vote: None,
+            is_voting_forbidden_as_old_copy: parts.previous_run.is_voting_forbidden_as_old_copy,
+            newest_pending_record_epoch: None,
             pending_records: Vec::new(),
-            unfitness: parts.previous_run.volume_unfitness.clone(),
+            unfit_reason: parts.previous_run.volume_unfit_reason.clone(),
             sealed_epoch: None,
             equivocators: BTreeSet::new(),
             equivocation_evidence: BTreeMap::new(),
             block_proposal_faults: BTreeMap::new(),
-            missed_rounds: BTreeMap::new(),
+            undecided_rounds_by_proposer: BTreeMap::new(),
             timeout_after_slow_execution: Duration::ZERO,
             awaits_amnesia_check: false,
             work_pending_since: None,
@@ -197,10 +198,10 @@ impl EngineRunner {
 
         let runner = Self {
             validator: Validator::new(consensus_config, agent_config),
-            frontier_proofs: PendingFrontierProofs::default(),
+            unverified_frontier_proofs: PendingFrontierProofs::default(),
             relay_limiter,
             deferred_relays: DeferredRelays::default(),
-            log: parts.log,
+            consensus_log: parts.consensus_log,
             network: parts.network,
             chain: parts.chain,
             txpool: parts.txpool,
@@ -208,26 +209,26 @@ impl EngineRunner {
             timers: Timers::default(),
             started_at: Instant::now(),
             key,
-            has_pending_work: false,
-            has_only_heavy_work: false,
+            has_content_for_block: false,
+            has_only_heavy_transactions: false,
             commit_meter: parts.metrics.commits().clone(),
-            requested_build: None,
-            requested_check: None,
+            requested_block_build: None,
+            requested_block_check: None,
             heavy_build_control: None,
-            heavy_notices: HeavyTransactionNotices::default(),
-            previews: PreviewScheduler::default(),
-            round_trips_fed_at: None,
-            volume_unfitness: parts.previous_run.volume_unfitness,
+            heavy_transaction_notices: HeavyTransactionNotices::default(),
+            block_previews: BlockPreviewScheduler::default(),
+            peer_rtts_given_to_consensus_at: None,
+            volume_unfit_reason: parts.previous_run.volume_unfit_reason,
             data_dir: parts.data_dir,
-            promises,
-            mandate: parts.mandate,
+            promises_to_registry: promises,
+            last_obeyed_authority: parts.last_obeyed_authority,
             agent_tasks: JoinSet::new(),
             agent_callers: BTreeMap::new(),
             reply_tickets_issued: 0,
             leadership_handed_over: None,
-            status_facts: parts.status_facts,
+            peer_status_data: parts.peer_status_data,
             status,
-            height_seen_ahead: watch::Sender::new(Height(0)),
+            highest_peer_height_seen: watch::Sender::new(Height(0)),
         };
         Ok((runner, status_receiver))
     }
@@ -241,7 +242,7 @@ impl EngineRunner {
         mut worker_outputs: mpsc::Receiver<WorkerOutput>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        self.store_frontier_proofs(previous_run.frontier_proofs.clone())?;
+        self.store_frontier_proofs(previous_run.unverified_frontier_proofs.clone())?;
         let startup = self
             .regain_lost_blocks(
                 &previous_run,
@@ -291,13 +292,13 @@ impl EngineRunner {
                 // Under load the txpool changes with every transaction. Do not wake up for those
                 // changes while consensus already knows that a block is needed, unless all it knows
                 // of is "heavy" transactions (those so slow that each gets a block of its own).
-                () = txpool_changed.notified(), if !self.has_pending_work || self.has_only_heavy_work => {
+                () = txpool_changed.notified(), if !self.has_content_for_block || self.has_only_heavy_transactions => {
                     self.update_pending_work().await?;
                 }
             }
         }
 
-        Ok(self.log.sync()?)
+        Ok(self.consensus_log.sync()?)
     }
 
     /// Starts consensus at the height above the head, by replaying the consensus log.
@@ -305,25 +306,25 @@ impl EngineRunner {
         let height_start = next_height_start(&self.chain);
         // The registry's proofs of the chain's progress may contain this node's own signatures.
         // Copy those out first, because `take_verified_proofs` removes the proofs.
-        let own_votes_and_seal = self.frontier_proofs.votes_and_seal_of(&self.key);
+        let own_votes_and_seal = self.unverified_frontier_proofs.votes_and_seal_of(&self.key);
 
         // Consensus has not started yet, so `step` only records these inputs. It returns no effects
         // that would have to be performed.
         let verified_proofs = self.take_verified_proofs();
-        let hold = Input::HeldAsOldCopy(previous_run.is_held_as_old_copy);
+        let hold = Input::HeldAsOldCopy(previous_run.is_voting_forbidden_as_old_copy);
         for input in verified_proofs.into_iter().chain([hold]) {
             self.validator.step(elapsed_since(self.started_at), input);
         }
 
-        if self.volume_unfitness.is_none() {
+        if self.volume_unfit_reason.is_none() {
             self.restore_amnesia(&previous_run)?;
         }
 
         // A node whose data directory cannot be trusted never votes, and its log may be incomplete.
         // Replay only the votes and seals (promises to stop voting in an epoch): the other records
         // serve only to resume voting.
-        let mut records = previous_run.evidence.log_records;
-        if self.volume_unfitness.is_some() {
+        let mut records = previous_run.disk_state.log_records;
+        if self.volume_unfit_reason.is_some() {
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
         }
         let record_count = records.len();
@@ -341,7 +342,7 @@ impl EngineRunner {
         let sealed = self.validator.driver().sealed_epoch();
         self.status.send_modify(|status| {
             status.sealed_epoch = sealed;
-            status.height_to_regain = None;
+            status.height_to_resync_before_voting = None;
         });
         self.update_status_facts(|facts| facts.sealed_epoch = sealed);
         tracing::info!(
@@ -356,8 +357,8 @@ impl EngineRunner {
     /// Determines what the consensus log has lost, stores that durably if it is new, and passes it
     /// to the validator.
     fn restore_amnesia(&mut self, previous_run: &PreviousRunState) -> Result<(), EngineError> {
-        let amnesia = previous_run.decide(&self.chain).amnesia;
-        if amnesia != previous_run.evidence.stored_amnesia {
+        let amnesia = previous_run.decide(&self.chain).log_losses;
+        if amnesia != previous_run.disk_state.persisted_log_losses {
             persist_amnesia(&self.data_dir, amnesia)?;
         }
 
@@ -408,7 +409,7 @@ impl EngineRunner {
 
                 let highest_block = decision.highest_block_ever_held;
                 self.status.send_modify(|status| {
-                    status.height_to_regain = Some(highest_block.max(head.next()));
+                    status.height_to_resync_before_voting = Some(highest_block.max(head.next()));
                 });
                 if highest_block > head && !has_reported_damage {
                     has_reported_damage = true;
@@ -448,9 +449,9 @@ impl EngineRunner {
             head.next()
         };
 
-        let lost_block = Unfitness::LostBlock(lost_height);
+        let lost_block = UnfitToVoteReason::LostBlock(lost_height);
         self.status.send_modify(|status| {
-            status.unfitness = self.volume_unfitness.clone().or(Some(lost_block));
+            status.unfit_reason = self.volume_unfit_reason.clone().or(Some(lost_block));
         });
         self.update_status_facts(|facts| facts.is_unfit = true);
     }
@@ -481,32 +482,38 @@ impl EngineRunner {
     fn store_frontier_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
         // Finding a fork ends the process. Skip the check if an earlier run has already recorded a
         // conflict, or the node would exit at every start and could never report it in its status.
-        let has_recorded_conflict =
-            matches!(self.volume_unfitness, Some(Unfitness::Conflict { .. }));
+        let has_recorded_conflict = matches!(
+            self.volume_unfit_reason,
+            Some(UnfitToVoteReason::Conflict { .. })
+        );
         if !has_recorded_conflict {
             for certificate in &proofs.certificates {
                 self.check_for_fork(certificate)?;
             }
         }
 
-        self.frontier_proofs = PendingFrontierProofs::new(proofs);
+        self.unverified_frontier_proofs = PendingFrontierProofs::new(proofs);
         Ok(())
     }
 
     /// Removes the stored proofs that can now be verified, and returns an input for each valid one.
     fn take_verified_proofs(&mut self) -> Vec<Input> {
-        if self.frontier_proofs.is_empty() {
+        if self.unverified_frontier_proofs.is_empty() {
             return Vec::new();
         }
         self.chain
             .recovery()
-            .with_view(|view| self.frontier_proofs.take_verified(view))
+            .with_view(|view| self.unverified_frontier_proofs.take_verified(view))
     }
 
     /// Fails if `certificate` proves that the current validators have finalised another block than
     /// the one that this node holds at its height. Signatures of former validators prove nothing.
     fn check_for_fork(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
-        let CommitCertificate { height, block, .. } = *certificate;
+        let CommitCertificate {
+            height,
+            block_hash: block,
+            ..
+        } = *certificate;
 
         // Treat an unreadable block as absent: damage on disk is no evidence of a fork. If the
         // whole store is failing, other code ends the process.
@@ -636,7 +643,7 @@ impl EngineRunner {
 
         if head.validators.contains(&self.key)
             && let Some(notice) = self
-                .heavy_notices
+                .heavy_transaction_notices
                 .own_notice_if_due(elapsed_since(self.started_at), &self.txpool)
         {
             self.send_directly("set aside", notice.encode());
@@ -648,7 +655,7 @@ impl EngineRunner {
     /// Starts consensus at the height above the chain's head.
     async fn start_next_height(&mut self, is_decided_by_votes: bool) -> Result<(), EngineError> {
         self.status.send_modify(|status| {
-            status.work_pending_since = self.has_pending_work.then(Instant::now);
+            status.work_pending_since = self.has_content_for_block.then(Instant::now);
             if is_decided_by_votes {
                 status.last_decided_at = Some(Instant::now());
             }
@@ -678,7 +685,7 @@ impl EngineRunner {
         let Some(builder) = self.validator.driver().proposer_of(Round(0)) else {
             return Ok(());
         };
-        let Some(block) = self.heavy_notices.take_block(&builder, height) else {
+        let Some(block) = self.heavy_transaction_notices.take_block(&builder, height) else {
             return Ok(());
         };
         self.feed(Input::HeavyBlock { height, builder }).await?;
@@ -708,12 +715,12 @@ impl EngineRunner {
     /// [`ROUND_TRIPS_INTERVAL`].
     async fn feed_round_trips_if_due(&mut self) -> Result<(), EngineError> {
         let was_fed_recently = self
-            .round_trips_fed_at
+            .peer_rtts_given_to_consensus_at
             .is_some_and(|fed_at| fed_at.elapsed() < ROUND_TRIPS_INTERVAL);
         if was_fed_recently {
             return Ok(());
         }
-        self.round_trips_fed_at = Some(Instant::now());
+        self.peer_rtts_given_to_consensus_at = Some(Instant::now());
 
         let peers = self.network.peers();
         let round_trips = peers
@@ -769,7 +776,7 @@ impl EngineRunner {
 
         // Check that a block is still needed: the pending transactions may have been dropped from
         // the txpool without being included.
-        if self.has_pending_work {
+        if self.has_content_for_block {
             self.update_pending_work().await?;
         }
 
@@ -805,11 +812,11 @@ impl EngineRunner {
             let should_notify = status.round != round
                 || status.awaits_amnesia_check != awaits_amnesia_check
                 || status.is_voting != is_voting
-                || status.unfitness != unfitness;
+                || status.unfit_reason != unfitness;
             status.round = round;
             status.awaits_amnesia_check = awaits_amnesia_check;
             status.is_voting = is_voting;
-            status.unfitness = unfitness;
+            status.unfit_reason = unfitness;
 
             // If this node signed a vote at height H that its log has lost, it must once have had
             // block H - 1. Report that height, unless the lost vote is from an earlier epoch.
@@ -818,7 +825,7 @@ impl EngineRunner {
                 .lost_votes
                 .map(|lost_votes| lost_votes.highest_affected_position)
                 .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
-            status.height_proved_by_lost_vote =
+            status.past_head_implied_by_lost_vote =
                 lost_vote_position.map(|(_, height)| Height(height.0.saturating_sub(1)));
             status.timeout_after_slow_execution = driver.extended_timeout();
 
@@ -829,8 +836,8 @@ impl EngineRunner {
     }
 
     /// Returns why this node must not vote, if its volume or the validator has a reason.
-    fn current_unfitness(&self) -> Option<Unfitness> {
-        let volume_unfitness = self.volume_unfitness.clone();
+    fn current_unfitness(&self) -> Option<UnfitToVoteReason> {
+        let volume_unfitness = self.volume_unfit_reason.clone();
         volume_unfitness.or_else(|| self.validator.unfitness())
     }
 
@@ -881,13 +888,13 @@ impl EngineRunner {
             }
             RunnerMessage::FrontierProofs(proofs) => {
                 self.store_frontier_proofs(proofs)?;
-                let mut inputs = self.frontier_proofs.votes_and_seal_of(&self.key);
+                let mut inputs = self.unverified_frontier_proofs.votes_and_seal_of(&self.key);
                 inputs.extend(self.take_verified_proofs());
                 self.feed_all(inputs).await
             }
             RunnerMessage::HoldReleased => {
                 self.status
-                    .send_modify(|status| status.is_held_as_old_copy = false);
+                    .send_modify(|status| status.is_voting_forbidden_as_old_copy = false);
                 self.feed(Input::HeldAsOldCopy(false)).await
             }
 
@@ -952,7 +959,7 @@ impl EngineRunner {
             self.network.ignore(token);
             self.end_turn(turn).await?;
             let validators = &self.chain.head().validators;
-            self.heavy_notices
+            self.heavy_transaction_notices
                 .receive(from, notice, validators, &self.txpool);
             return self.follow_heavy_block().await;
         }
@@ -971,7 +978,7 @@ impl EngineRunner {
             return Ok(());
         };
         let Some((height, bytes, control)) = self
-            .previews
+            .block_previews
             .admit((from, preview), (leader, self.height()))
         else {
             return Ok(());
@@ -980,9 +987,10 @@ impl EngineRunner {
         // Limit the early execution of the leader's block to the length of round 0, the same time
         // that the execution of its proposal would get.
         let timing = &self.chain.spec().genesis.axolotl().timing;
-        let round_duration =
-            Duration::from_millis(timing.propose_ms + timing.prevote_ms + timing.precommit_ms);
-        let limit = CheckLimit {
+        let round_duration = Duration::from_millis(
+            timing.propose_timeout_ms + timing.prevote_timeout_ms + timing.precommit_timeout_ms,
+        );
+        let limit = BlockCheckTimeLimit {
             control,
             deadline: Some(Instant::now() + round_duration),
         };
@@ -1129,17 +1137,17 @@ impl EngineRunner {
             || must_carry_recovery_record;
 
         let has_only_heavy_work = pool_work == PoolWork::OnlyHeavy && !has_other_work;
-        if has_only_heavy_work != self.has_only_heavy_work {
-            self.has_only_heavy_work = has_only_heavy_work;
+        if has_only_heavy_work != self.has_only_heavy_transactions {
+            self.has_only_heavy_transactions = has_only_heavy_work;
             self.feed(Input::HasOnlyHeavyWork(has_only_heavy_work))
                 .await?;
         }
 
         let has_work = has_transactions || has_other_work;
-        if has_work == self.has_pending_work {
+        if has_work == self.has_content_for_block {
             return Ok(());
         }
-        self.has_pending_work = has_work;
+        self.has_content_for_block = has_work;
         self.status
             .send_modify(|status| status.work_pending_since = has_work.then(Instant::now));
         self.feed(Input::HasWork(has_work)).await

@@ -41,11 +41,11 @@ impl PeerStatusData {
     /// Returns the data to report until consensus starts. Peers may need it for their own amnesia
     /// check, before they can decide the blocks that this node is waiting for.
     pub fn at_startup(previous_run: &PreviousRunState, chain: &Chain) -> Self {
-        let encoded_votes = highest_votes(&previous_run.evidence.log_records)
+        let encoded_votes = highest_votes(&previous_run.disk_state.log_records)
             .into_iter()
             .map(|(validator, vote)| (validator, encode_vote(&vote)))
             .collect();
-        let has_lost_votes = || previous_run.decide(chain).amnesia.lost_votes.is_some();
+        let has_lost_votes = || previous_run.decide(chain).log_losses.lost_votes.is_some();
 
         Self {
             highest_votes: encoded_votes,
@@ -53,7 +53,7 @@ impl PeerStatusData {
             seal_notes: BTreeMap::new(),
             sealed_epoch: None,
             is_hung: false,
-            is_unfit: previous_run.volume_unfitness.is_some() || has_lost_votes(),
+            is_unfit: previous_run.volume_unfit_reason.is_some() || has_lost_votes(),
         }
     }
 }

@@ -42,7 +42,7 @@ use axolotl_txpool::{SenderState, TxPool};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) use self::limits::{CheckLimit, JobControl};
+pub(super) use self::limits::{BlockCheckTimeLimit, JobControl};
 use self::{
     heavy::HeavyBlockBuilder,
     limits::{BudgetedTxSource, BuildTimeLimits},
@@ -86,7 +86,7 @@ pub(super) enum WorkerJob {
         /// The encoded block, without roots.
         bytes: Bytes,
         /// Time limit of the execution.
-        limit: CheckLimit,
+        limit: BlockCheckTimeLimit,
     },
     /// Build the same heavy block as the leader, so that the check of its proposal finds the result
     /// cached.
@@ -109,7 +109,7 @@ pub(super) enum WorkerJob {
         /// The encoded block.
         bytes: Bytes,
         /// Time limit of the execution.
-        limit: CheckLimit,
+        limit: BlockCheckTimeLimit,
     },
     /// Store a decided block.
     Commit {
@@ -236,12 +236,12 @@ pub(super) struct BlockWorker {
     execution_cache: BTreeMap<B256, CachedExecution>,
     /// What the cached blocks were executed on.
     cached_parent_and_epoch: Option<ParentAndEpoch>,
-    heavy_builder: HeavyBlockBuilder,
+    heavy_block_builder: HeavyBlockBuilder,
     /// Whether this process has committed a block that it saw votes decide.
-    has_decided_by_votes: bool,
+    has_committed_block_by_votes: bool,
     /// The [`roles_hash`] with which the txpool's senders were last checked.
-    last_roles_hash: Option<B256>,
-    root_cost: StateRootTimePerKey,
+    last_checked_account_roles_hash: Option<B256>,
+    state_root_time_per_key: StateRootTimePerKey,
     metrics: EngineMetrics,
 }
 
@@ -274,10 +274,10 @@ impl BlockWorker {
             outputs,
             execution_cache: BTreeMap::new(),
             cached_parent_and_epoch: None,
-            heavy_builder: HeavyBlockBuilder::default(),
-            has_decided_by_votes: false,
-            last_roles_hash: None,
-            root_cost: StateRootTimePerKey::default(),
+            heavy_block_builder: HeavyBlockBuilder::default(),
+            has_committed_block_by_votes: false,
+            last_checked_account_roles_hash: None,
+            state_root_time_per_key: StateRootTimePerKey::default(),
             metrics: EngineMetrics::default(),
         }
     }
@@ -415,7 +415,7 @@ impl BlockWorker {
                     timestamp,
                     transaction_hash: tx.hash(),
                 }));
-                self.heavy_builder
+                self.heavy_block_builder
                     .build((&self.chain, &self.txpool), attributes, tx, control)
             } else {
                 // A preview lets peers execute the block before it is proposed. Send none if the
@@ -457,7 +457,7 @@ impl BlockWorker {
         may_send_preview: bool,
         control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        let limit = BuildTimeLimits::new(control, budget, self.root_cost);
+        let limit = BuildTimeLimits::new(control, budget, self.state_root_time_per_key);
         let max_budget =
             axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
         let candidates = self.txpool.best(base_fee_above(&self.chain));
@@ -479,8 +479,9 @@ impl BlockWorker {
         // Remember for later builds which transactions ran out of time, and how long the trie roots
         // took to compute.
         let too_slow = source.too_slow_transactions;
-        self.heavy_builder.note_too_slow(&self.txpool, too_slow);
-        self.root_cost = limit.measured_root_cost();
+        self.heavy_block_builder
+            .note_too_slow(&self.txpool, too_slow);
+        self.state_root_time_per_key = limit.measured_root_cost();
         self.metrics.record_roots(limit.roots_time());
         Ok(built)
     }
@@ -515,7 +516,7 @@ impl BlockWorker {
             requests: Vec::new(),
         };
         let outcome =
-            self.heavy_builder
+            self.heavy_block_builder
                 .build((&self.chain, &self.txpool), attributes, tx, control);
         self.cache_early_execution(block.height, outcome, started_at)
     }
@@ -525,7 +526,7 @@ impl BlockWorker {
         &mut self,
         height: Height,
         bytes: &[u8],
-        limit: &CheckLimit,
+        limit: &BlockCheckTimeLimit,
     ) -> Result<(), EngineError> {
         if self.next_height() != height || limit.control.is_cancelled() {
             return Ok(());
@@ -572,7 +573,7 @@ impl BlockWorker {
         (height, round): (Height, Round),
         block: Hash,
         bytes: &[u8],
-        limit: &CheckLimit,
+        limit: &BlockCheckTimeLimit,
     ) -> Result<(), EngineError> {
         if self.next_height() != height || limit.control.is_cancelled() {
             return Ok(());
@@ -636,7 +637,7 @@ impl BlockWorker {
     fn verdict_on_valid_block(
         &self,
         executed: &ExecutedBlock,
-        limit: &CheckLimit,
+        limit: &BlockCheckTimeLimit,
     ) -> ExecutionVerdict {
         let lacks_quorum = limit.is_limited();
         if lacks_quorum && !executed.is_storable(self.chain.spec()) {
@@ -688,7 +689,7 @@ impl BlockWorker {
     fn execute_proposal(
         &self,
         bytes: &[u8],
-        limit: &CheckLimit,
+        limit: &BlockCheckTimeLimit,
     ) -> Result<ExecutedBlock, ExecutionRefusal> {
         let latest = self.latest_accepted_timestamp();
         let header = peek_header(bytes)?;
@@ -756,7 +757,7 @@ impl BlockWorker {
         let CommitCertificate {
             height,
             round,
-            block,
+            block_hash: block,
             ..
         } = certificate;
 
@@ -806,7 +807,7 @@ impl BlockWorker {
 
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate)?;
-        self.has_decided_by_votes = true;
+        self.has_committed_block_by_votes = true;
         self.publish(&transactions, true)?;
 
         if let Some(times) = times {
@@ -867,9 +868,9 @@ impl BlockWorker {
         // If account permissions have changed, check every sender again: an account that may no
         // longer send transactions can still have some in the txpool.
         let current_roles_hash = roles_hash(&params, &*state);
-        if current_roles_hash != self.last_roles_hash {
+        if current_roles_hash != self.last_checked_account_roles_hash {
             self.txpool.on_jump(&read_sender, base_fee);
-            self.last_roles_hash = current_roles_hash;
+            self.last_checked_account_roles_hash = current_roles_hash;
         }
         Ok(())
     }

@@ -55,7 +55,9 @@ pub(super) async fn fetch(
     let mut search = RevertReasonFetch::default();
     for (height, receipts) in receipts_by_height {
         if failed_count(&receipts) > 0 {
-            search.receipts_without_failures.insert(height, receipts);
+            search
+                .receipts_lacking_revert_reasons
+                .insert(height, receipts);
         }
         // Scanning the receipts of many blocks must not starve other tasks.
         tokio::task::yield_now().await;
@@ -96,21 +98,21 @@ pub(super) async fn fetch(
             let _ = require_speed(&**candidate, MinSpeed::PREFERRED, requests).await;
         }
 
-        if search.receipts_without_failures.is_empty() {
-            return Ok(search.failures_by_height);
+        if search.receipts_lacking_revert_reasons.is_empty() {
+            return Ok(search.revert_reasons_by_height);
         }
     }
     source_result?;
-    Ok(search.failures_by_height)
+    Ok(search.revert_reasons_by_height)
 }
 
 /// The progress of collecting the failures of some blocks from several sources.
 #[derive(Default)]
 struct RevertReasonFetch {
     /// The stored receipts of the blocks whose failures are still missing.
-    receipts_without_failures: BTreeMap<Height, Bytes>,
+    receipts_lacking_revert_reasons: BTreeMap<Height, Bytes>,
     /// The encoded failures that have arrived.
-    failures_by_height: BTreeMap<Height, Vec<u8>>,
+    revert_reasons_by_height: BTreeMap<Height, Vec<u8>>,
 }
 
 impl RevertReasonFetch {
@@ -119,7 +121,7 @@ impl RevertReasonFetch {
         let mut next_height = Height(0);
         loop {
             let heights: Vec<Height> = self
-                .receipts_without_failures
+                .receipts_lacking_revert_reasons
                 .range(next_height..)
                 .map(|(height, _)| *height)
                 .take(MAX_FAILURE_BLOCKS)
@@ -142,12 +144,12 @@ impl RevertReasonFetch {
                 next_height = height.next();
 
                 let matches_receipts = |encoded: &Vec<u8>| {
-                    decode_receipts(&self.receipts_without_failures[&height])
+                    decode_receipts(&self.receipts_lacking_revert_reasons[&height])
                         .is_ok_and(|mut receipts| failures::attach(&mut receipts, encoded))
                 };
                 if let Some(encoded) = encoded.filter(matches_receipts) {
-                    self.receipts_without_failures.remove(&height);
-                    self.failures_by_height.insert(height, encoded);
+                    self.receipts_lacking_revert_reasons.remove(&height);
+                    self.revert_reasons_by_height.insert(height, encoded);
                 }
                 tokio::task::yield_now().await;
             }

@@ -4,8 +4,8 @@
 //! reports. The blocks between the two are divided into *ranges*, each of which is requested from
 //! one peer. The blocks of a range that has arrived are applied as one *batch*.
 //!
-//! A peer that fails gets a *strike*, and is in *back-off* for a time that doubles with each
-//! strike. During its back-off, a peer gets no requests, and does not count towards the target.
+//! A peer that fails is in *back-off* for a time that doubles with each failure. During its
+//! back-off, a peer gets no requests, and does not count towards the target.
 //!
 //! A request has no deadline here: it fails only if its answer [stops
 //! moving](axolotl_network::speed). A long wait may be due to the peer or to this node's own line,
@@ -52,7 +52,7 @@ const QUICK_ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Time for which a peer that has lost against a hedge is passed over for faster ones. Each of its
 /// requests could delay the node by another [`OVERDUE_AGE`].
 const SLOW_PEER_TTL: Duration = Duration::from_secs(60);
-/// Back-off after a peer's first strike. It doubles with each further strike.
+/// Back-off after a peer's first failure. It doubles with each further one.
 pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(200);
 /// Longest back-off of a peer.
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(30);
@@ -156,10 +156,10 @@ struct SyncPeer {
     /// Limit on the blocks that one request asks of the peer.
     max_request_blocks: u64,
     /// Number of the peer's failures. Each of its batches that proves valid removes one.
-    strikes: u32,
+    failure_count: u32,
     backoff_until: Duration,
     /// The peer counts as slow until then, because it has lost against a hedge.
-    slow_until: Duration,
+    considered_slow_until: Duration,
 }
 
 impl SyncPeer {
@@ -169,9 +169,9 @@ impl SyncPeer {
             reported_height: 0,
             open_requests: 0,
             max_request_blocks: MAX_RANGE_BLOCKS,
-            strikes: 0,
+            failure_count: 0,
             backoff_until: Duration::ZERO,
-            slow_until: Duration::ZERO,
+            considered_slow_until: Duration::ZERO,
         }
     }
 
@@ -225,7 +225,7 @@ impl OpenRequest {
 
 /// The hedges of an overdue request.
 #[derive(Debug)]
-struct Hedging {
+struct HedgedBlockRequest {
     /// The overdue request.
     original: OpenRequest,
     /// The hedge that is open, if any.
@@ -233,7 +233,7 @@ struct Hedging {
     /// The peers that have had a hedge, which take turns. At most [`MAX_PEERS`].
     tried_peers: BTreeSet<PublicKey>,
     /// The next hedge does not start before this time.
-    not_before: Duration,
+    next_hedge_not_before: Duration,
 }
 
 /// How far the fetching of a range has progressed.
@@ -272,9 +272,9 @@ pub(crate) struct SyncMachine {
     tip_advanced_at: Duration,
     peers: BTreeMap<PublicKey, SyncPeer>,
     /// The ranges by their first height. They neither overlap nor leave gaps.
-    ranges: BTreeMap<u64, SyncRange>,
+    ranges_by_first_height: BTreeMap<u64, SyncRange>,
     /// Set while the request for the lowest range is overdue.
-    hedging: Option<Hedging>,
+    hedging: Option<HedgedBlockRequest>,
     /// The peer that sent the batch that is being applied, and the last height of that batch.
     batch_being_applied: Option<(PublicKey, u64)>,
     /// Highest height of which consensus has seen an authenticated message.
@@ -285,7 +285,7 @@ pub(crate) struct SyncMachine {
     is_catching_up: bool,
     mode: SyncMode,
     role: SyncRole,
-    origin: Origin,
+    genesis_height: Origin,
     /// Whether the chain has no state. It then uses state sync however few blocks it lacks, and
     /// executes no block before it has a state.
     lacks_state: bool,
@@ -308,7 +308,7 @@ impl SyncMachine {
             tip: tip.0,
             tip_advanced_at: Duration::ZERO,
             peers: BTreeMap::new(),
-            ranges: BTreeMap::new(),
+            ranges_by_first_height: BTreeMap::new(),
             hedging: None,
             batch_being_applied: None,
             highest_height_seen: 0,
@@ -316,7 +316,7 @@ impl SyncMachine {
             is_catching_up: false,
             mode: SyncMode::Full,
             role: SyncRole::Peer,
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             lacks_state: false,
             is_new_node: false,
             is_state_sync_running: false,
@@ -329,7 +329,7 @@ impl SyncMachine {
     /// Allows state sync according to `mode`, for a chain that starts at `origin`.
     pub(crate) fn with_state_sync(mut self, mode: SyncMode, origin: Origin) -> Self {
         self.mode = mode;
-        self.origin = origin;
+        self.genesis_height = origin;
         self.is_new_node = mode != SyncMode::Full && self.tip == origin.height().0;
         self
     }
@@ -406,7 +406,7 @@ impl SyncMachine {
 
     /// Returns whether no block is missing or being fetched, so that a tick would change nothing.
     pub(crate) fn is_idle(&self) -> bool {
-        if self.is_syncing() || !self.ranges.is_empty() {
+        if self.is_syncing() || !self.ranges_by_first_height.is_empty() {
             return false;
         }
 
@@ -471,7 +471,7 @@ impl SyncMachine {
     /// Forgets a peer. The ranges that it has not answered are requested from other peers.
     fn on_peer_disconnected(&mut self, key: &PublicKey) {
         self.peers.remove(key);
-        for range in self.ranges.values_mut() {
+        for range in self.ranges_by_first_height.values_mut() {
             if matches!(&range.stage, RangeStage::Requested(request) if request.peer == *key) {
                 range.stage = RangeStage::Unrequested(BTreeSet::new());
             }
@@ -483,7 +483,7 @@ impl SyncMachine {
 
     /// Returns an open request that is not a hedge, with the first height of its range.
     fn find_request(&self, id: RequestId) -> Option<(u64, OpenRequest)> {
-        self.ranges
+        self.ranges_by_first_height
             .iter()
             .find_map(|(first_height, range)| match range.stage {
                 RangeStage::Requested(request) if request.id == id => {
@@ -496,7 +496,7 @@ impl SyncMachine {
     /// Ends the open request of a range, and marks the range to be requested again, preferably from
     /// another peer.
     fn close_request(&mut self, first_height: u64) {
-        let Some(range) = self.ranges.get_mut(&first_height) else {
+        let Some(range) = self.ranges_by_first_height.get_mut(&first_height) else {
             return;
         };
         let RangeStage::Requested(request) = range.stage else {
@@ -514,12 +514,12 @@ impl SyncMachine {
         self.hedging.as_mut()?.hedge.take_if(|hedge| hedge.id == id)
     }
 
-    /// Gives a peer that has failed a strike, and starts its back-off.
+    /// Counts a peer's failure, and starts its back-off.
     fn back_off(&mut self, now: Duration, key: &PublicKey) {
         if let Some(peer) = self.peers.get_mut(key) {
-            let backoff = MIN_BACKOFF * 2u32.saturating_pow(peer.strikes.min(16));
+            let backoff = MIN_BACKOFF * 2u32.saturating_pow(peer.failure_count.min(16));
             peer.backoff_until = now + backoff.min(MAX_BACKOFF);
-            peer.strikes += 1;
+            peer.failure_count += 1;
         }
     }
 
@@ -547,7 +547,7 @@ impl SyncMachine {
             self.close_request(first_height);
         }
         let last_requested = self
-            .ranges
+            .ranges_by_first_height
             .get(&first_height)
             .map_or(first_height, |range| range.last_height);
 
@@ -577,7 +577,7 @@ impl SyncMachine {
             self.close_request(first_height);
             self.back_off(now, &request.peer);
             if let Some(peer) = self.peers.get_mut(&request.peer) {
-                peer.slow_until = now + SLOW_PEER_TTL;
+                peer.considered_slow_until = now + SLOW_PEER_TTL;
             }
         }
         self.resize_requests(now, hedge.unwrap_or(request), block_count);
@@ -592,7 +592,7 @@ impl SyncMachine {
                 blocks,
             },
         };
-        self.ranges.insert(first_height, received);
+        self.ranges_by_first_height.insert(first_height, received);
 
         // The blocks that a short answer left out become a range of their own.
         if last_received < last_requested {
@@ -600,7 +600,8 @@ impl SyncMachine {
                 last_height: last_requested,
                 stage: RangeStage::Unrequested(BTreeSet::new()),
             };
-            self.ranges.insert(last_received + 1, remainder);
+            self.ranges_by_first_height
+                .insert(last_received + 1, remainder);
         }
     }
 
@@ -641,13 +642,13 @@ impl SyncMachine {
             self.back_off(now, &sender);
 
             // Discard the other buffered blocks from this peer, which are not worth verifying.
-            for range in self.ranges.values_mut() {
+            for range in self.ranges_by_first_height.values_mut() {
                 if matches!(&range.stage, RangeStage::Received { peer, .. } if *peer == sender) {
                     range.stage = RangeStage::Unrequested(BTreeSet::from([sender]));
                 }
             }
         } else if let Some(peer) = self.peers.get_mut(&sender) {
-            peer.strikes = peer.strikes.saturating_sub(1);
+            peer.failure_count = peer.failure_count.saturating_sub(1);
         }
 
         // Request the part of the batch that was not applied again, preferably from another peer.
@@ -656,7 +657,7 @@ impl SyncMachine {
                 last_height: batch_end,
                 stage: RangeStage::Unrequested(BTreeSet::from([sender])),
             };
-            self.ranges.insert(self.tip + 1, remainder);
+            self.ranges_by_first_height.insert(self.tip + 1, remainder);
         }
     }
 
@@ -688,7 +689,7 @@ impl SyncMachine {
     /// The batch that is being applied needs no trimming: it is no longer among the ranges, which
     /// all start above it.
     fn trim_ranges_to_tip(&mut self) {
-        while let Some(mut entry) = self.ranges.first_entry() {
+        while let Some(mut entry) = self.ranges_by_first_height.first_entry() {
             let first_height = *entry.key();
             let last_height = entry.get().last_height;
             if first_height > self.tip {
@@ -720,7 +721,7 @@ impl SyncMachine {
                 }
             }
             let range = entry.remove();
-            self.ranges.insert(self.tip + 1, range);
+            self.ranges_by_first_height.insert(self.tip + 1, range);
         }
     }
 
@@ -732,7 +733,7 @@ impl SyncMachine {
 
             // A new node has caught up only if some peer reports a block. The target is also low
             // while no peer is known yet, or while all peers are in back-off.
-            if target > self.origin.height().0 {
+            if target > self.genesis_height.height().0 {
                 self.is_new_node = false;
             }
         } else if !self.is_catching_up {
@@ -747,7 +748,7 @@ impl SyncMachine {
         // Drop the unrequested ranges at the end, which sync no longer means to fetch. Ranges that
         // were requested or have arrived are kept, because their blocks may still be useful.
         if !self.is_catching_up {
-            while let Some(entry) = self.ranges.last_entry() {
+            while let Some(entry) = self.ranges_by_first_height.last_entry() {
                 if !matches!(entry.get().stage, RangeStage::Unrequested(_)) {
                     break;
                 }
@@ -775,7 +776,10 @@ impl SyncMachine {
     fn prefers_state_sync_to(&self, height: u64) -> bool {
         let needs_first_state =
             self.lacks_state && self.mode != SyncMode::Full && height > self.tip;
-        needs_first_state || self.mode.prefers_state_sync(self.origin, self.tip, height)
+        needs_first_state
+            || self
+                .mode
+                .prefers_state_sync(self.genesis_height, self.tip, height)
     }
 
     /// Returns whether the settings allow this node to skip the blocks up to the target.
@@ -818,7 +822,7 @@ impl SyncMachine {
             return;
         }
 
-        // Choose the untried peers whose state would help: those with the fewest strikes first, and
+        // Choose the untried peers whose state would help: those with the fewest failures first, and
         // among equals the highest.
         let mut peers_ahead: Vec<(&PublicKey, &SyncPeer)> = self.peers_ahead(now).collect();
         peers_ahead.retain(|(key, peer)| {
@@ -828,7 +832,7 @@ impl SyncMachine {
             would_help && !self.peers_tried_for_state.contains(*key)
         });
         peers_ahead.sort_unstable_by_key(|(key, peer)| {
-            (peer.strikes, Reverse(peer.reported_height), **key)
+            (peer.failure_count, Reverse(peer.reported_height), **key)
         });
         let candidates: Vec<PublicKey> = peers_ahead.into_iter().map(|(key, _)| *key).collect();
 
@@ -846,7 +850,7 @@ impl SyncMachine {
         }
 
         // State sync skips the blocks of the ranges, so forget the ranges and their open requests.
-        self.ranges.clear();
+        self.ranges_by_first_height.clear();
         for peer in self.peers.values_mut() {
             peer.open_requests = 0;
         }
@@ -865,12 +869,12 @@ impl SyncMachine {
         }
 
         let target = self.target(now);
-        while self.ranges.len() < MAX_RANGES {
+        while self.ranges_by_first_height.len() < MAX_RANGES {
             let batch_end = self
                 .batch_being_applied
                 .map_or(0, |(_, last_height)| last_height);
             let ranges_end = self
-                .ranges
+                .ranges_by_first_height
                 .values()
                 .next_back()
                 .map_or(0, |last| last.last_height);
@@ -883,7 +887,7 @@ impl SyncMachine {
                 last_height: target.min(first_height + MAX_RANGE_BLOCKS - 1),
                 stage: RangeStage::Unrequested(BTreeSet::new()),
             };
-            self.ranges.insert(first_height, range);
+            self.ranges_by_first_height.insert(first_height, range);
         }
     }
 
@@ -891,7 +895,7 @@ impl SyncMachine {
     fn request_ranges(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
         let mut buffered_bytes = self.buffered_bytes();
 
-        for (index, (&first_height, range)) in self.ranges.iter_mut().enumerate() {
+        for (index, (&first_height, range)) in self.ranges_by_first_height.iter_mut().enumerate() {
             let RangeStage::Unrequested(peers_to_avoid) = &range.stage else {
                 continue;
             };
@@ -938,15 +942,15 @@ impl SyncMachine {
     /// Requests the lowest range from a second peer if its request is overdue, and ends a hedge
     /// that has had its time.
     fn hedge_overdue_request(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
-        let overdue = self
-            .ranges
-            .first_key_value()
-            .and_then(|(first_height, range)| match range.stage {
-                RangeStage::Requested(request) if now - request.sent_at >= OVERDUE_AGE => {
-                    Some((*first_height, request))
-                }
-                _ => None,
-            });
+        let overdue =
+            self.ranges_by_first_height
+                .first_key_value()
+                .and_then(|(first_height, range)| match range.stage {
+                    RangeStage::Requested(request) if now - request.sent_at >= OVERDUE_AGE => {
+                        Some((*first_height, request))
+                    }
+                    _ => None,
+                });
         let Some((first_height, original)) = overdue else {
             self.hedging = None;
             return;
@@ -954,11 +958,11 @@ impl SyncMachine {
 
         self.hedging
             .take_if(|hedging| hedging.original.id != original.id);
-        let hedging = self.hedging.get_or_insert_with(|| Hedging {
+        let hedging = self.hedging.get_or_insert_with(|| HedgedBlockRequest {
             original,
             hedge: None,
             tried_peers: BTreeSet::new(),
-            not_before: now,
+            next_hedge_not_before: now,
         });
 
         // A hedge that has run out is no fault of its peer: the line may be the cause. Leave the
@@ -968,9 +972,9 @@ impl SyncMachine {
             now - hedge.sent_at >= head_start / 2
         };
         if hedging.hedge.take_if(has_run_out).is_some() {
-            hedging.not_before = now + (now - original.sent_at);
+            hedging.next_hedge_not_before = now + (now - original.sent_at);
         }
-        if hedging.hedge.is_some() || now < hedging.not_before {
+        if hedging.hedge.is_some() || now < hedging.next_hedge_not_before {
             return;
         }
 
@@ -1008,7 +1012,7 @@ impl SyncMachine {
         if self.batch_being_applied.is_some() {
             return;
         }
-        let Some(entry) = self.ranges.first_entry() else {
+        let Some(entry) = self.ranges_by_first_height.first_entry() else {
             return;
         };
 
@@ -1028,7 +1032,7 @@ impl SyncMachine {
     /// Returns the size of the blocks that wait to be applied, plus the maximum size of an answer
     /// for each open request.
     fn buffered_bytes(&self) -> usize {
-        self.ranges
+        self.ranges_by_first_height
             .values()
             .map(|range| match range.stage {
                 RangeStage::Unrequested(_) => 0,
@@ -1040,7 +1044,7 @@ impl SyncMachine {
 
     /// Returns the gas of the blocks that wait to be applied.
     fn buffered_gas(&self) -> u64 {
-        self.ranges
+        self.ranges_by_first_height
             .values()
             .map(|range| match range.stage {
                 RangeStage::Received { gas, .. } => gas,
@@ -1056,7 +1060,7 @@ fn peers_to_pass_over(
     now: Duration,
     height: u64,
 ) -> BTreeSet<PublicKey> {
-    let is_slow = |peer: &SyncPeer| now < peer.slow_until;
+    let is_slow = |peer: &SyncPeer| now < peer.considered_slow_until;
     let has_faster_peer = peers
         .values()
         .any(|peer| !is_slow(peer) && peer.offers(now, height));
@@ -1069,7 +1073,10 @@ fn peers_to_pass_over(
 }
 
 /// Returns the best peer to ask for a range. Peers that have the whole range are preferred, then
-/// those with fewer open requests, and then those with fewer strikes.
+/// those with fewer open requests, then those with fewer failures, and then the faster ones.
+///
+/// A peer that answers each request with a single block is never overdue. Without the last rule, it
+/// could get the rest of its range again and again.
 fn best_peer(
     peers: &BTreeMap<PublicKey, SyncPeer>,
     excluded: &BTreeSet<PublicKey>,
@@ -1082,7 +1089,13 @@ fn best_peer(
         .filter(|(key, peer)| peer.can_serve(now, first_height) && !excluded.contains(*key))
         .min_by_key(|(key, peer)| {
             let lacks_end_of_range = peer.reported_height < last_height;
-            (lacks_end_of_range, peer.open_requests, peer.strikes, **key)
+            (
+                lacks_end_of_range,
+                peer.open_requests,
+                peer.failure_count,
+                Reverse(peer.bytes_per_second),
+                **key,
+            )
         })
         .map(|(key, _)| *key)
 }

@@ -322,7 +322,7 @@ pub fn start(
         state_syncer,
         state_sync_task: JoinSet::new(),
         state_sync_progress: watch::Sender::new(None),
-        state_sync_speed: MinSpeed::PREFERRED,
+        min_state_sync_speed: MinSpeed::PREFERRED,
         started_at: Instant::now(),
         block_requests: JoinSet::new(),
         open_requests: BTreeMap::new(),
@@ -365,7 +365,7 @@ struct SyncRunner {
     /// Progress of state sync, while it is running.
     state_sync_progress: watch::Sender<Option<Progress>>,
     /// The speed that the next state sync demands of its peers.
-    state_sync_speed: MinSpeed,
+    min_state_sync_speed: MinSpeed,
     /// The instant from which the state machine's time is counted.
     started_at: Instant,
     /// Bounded by the number of ranges in the state machine.
@@ -474,9 +474,9 @@ impl SyncRunner {
     /// give up its only peer at the same speed again and again.
     fn adjust_state_sync_speed(&mut self, outcome: &StateSyncOutcome) {
         if outcome.new_tip.is_some() {
-            self.state_sync_speed = MinSpeed::PREFERRED;
-        } else if let Some(speed) = outcome.lowered_speed {
-            self.state_sync_speed = speed;
+            self.min_state_sync_speed = MinSpeed::PREFERRED;
+        } else if let Some(speed) = outcome.lowered_min_speed {
+            self.min_state_sync_speed = speed;
         }
     }
 
@@ -507,7 +507,7 @@ impl SyncRunner {
                         sources,
                         peers,
                         horizon,
-                        self.state_sync_speed,
+                        self.min_state_sync_speed,
                         progress,
                         self.shutdown.clone(),
                     );

@@ -104,7 +104,7 @@ pub struct UpstreamOffer {
     pub source: Arc<dyn ChainDataSource>,
     /// The oldest block and the epoch that the upstream reports. `None` while the upstream is
     /// unavailable.
-    pub oldest_and_epoch: Option<(Height, Epoch)>,
+    pub oldest_block_and_current_epoch: Option<(Height, Epoch)>,
 }
 
 /// All sources of a node. Clones share them.
@@ -172,7 +172,7 @@ impl ChainDataSources {
             }
         }
         for upstream in upstreams.into_values() {
-            if let Some((oldest, _epoch)) = upstream.oldest_and_epoch {
+            if let Some((oldest, _epoch)) = upstream.oldest_block_and_current_epoch {
                 offers.push(SourceWithBlocks {
                     source: upstream.source,
                     held_blocks: blocks_from(oldest),
@@ -188,7 +188,7 @@ impl ChainDataSources {
         let upstreams = self.upstreams.borrow();
         upstreams
             .iter()
-            .filter(|(_, upstream)| upstream.oldest_and_epoch.is_some())
+            .filter(|(_, upstream)| upstream.oldest_block_and_current_epoch.is_some())
             .map(|(key, _)| *key)
             .chain(self.network.connected())
             .collect()
@@ -200,7 +200,7 @@ impl ChainDataSources {
             .upstreams
             .borrow()
             .get(key)
-            .and_then(|upstream| upstream.oldest_and_epoch);
+            .and_then(|upstream| upstream.oldest_block_and_current_epoch);
         if let Some((_oldest, epoch)) = upstream_report {
             return epoch;
         }
@@ -219,7 +219,7 @@ impl ChainDataSources {
         if self.upstreams.borrow().contains_key(&key) {
             let mut upstream_changes = self.upstreams.subscribe();
             return upstream_changes
-                .wait_for(|upstreams| upstreams[&key].oldest_and_epoch.is_some())
+                .wait_for(|upstreams| upstreams[&key].oldest_block_and_current_epoch.is_some())
                 .await
                 .is_ok();
         }

@@ -25,8 +25,9 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{
-    Chain, EpochPrecheck, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncDownload,
-    StateSyncFault, StateSyncPriority, TrustedBlockDescendant, UnfinishedStateSync, serve_snapshot,
+    Chain, EpochWalkDryRun, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncDownload,
+    StateSyncEpochWalk, StateSyncFault, StateSyncPriority, TrustedBlockDescendant,
+    UnfinishedStateSync, serve_snapshot,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::{
@@ -225,7 +226,7 @@ pub(crate) struct StateSyncOutcome {
     /// Peers that gave a wrong answer, did not answer, or were too slow.
     pub(crate) failed_peers: Vec<PublicKey>,
     /// The speed to demand next time, if it was lowered because a peer was too slow.
-    pub(crate) lowered_speed: Option<MinSpeed>,
+    pub(crate) lowered_min_speed: Option<MinSpeed>,
 }
 
 impl StateSyncer {
@@ -298,7 +299,7 @@ impl StateSyncer {
                     // The cause may be this node's own line, over which no peer would be faster.
                     if matches!(failure, StateSyncAttemptError::PeerTooSlow(_)) {
                         min_speed = min_speed.lowered();
-                        outcome.lowered_speed = Some(min_speed);
+                        outcome.lowered_min_speed = Some(min_speed);
                     }
                 }
             }
@@ -499,7 +500,7 @@ impl StateSyncer {
         session: &StateSyncSession,
         served_block: &RawBlock,
         trusted_epoch: Epoch,
-    ) -> Result<EpochWalk, StateSyncAttemptError> {
+    ) -> Result<StateSyncEpochWalk, StateSyncAttemptError> {
         let served_height = served_block.proof.height();
         let last_block = served_block.clone();
 
@@ -508,7 +509,7 @@ impl StateSyncer {
         let mut speed = PeerSpeedMonitor::start(session);
 
         // First pass: verify the epoch blocks, and then the served block.
-        let mut survey = EpochPrecheck::new(self.chain.spec().clone());
+        let mut survey = EpochWalkDryRun::new(self.chain.spec().clone());
         while let Some(blocks) = session.epoch_blocks(served_height, survey.height()).await? {
             speed.check(session)?;
             let verify_task = tokio::task::spawn_blocking(move || {
@@ -539,7 +540,8 @@ impl StateSyncer {
             .await?;
 
         // Second pass: store the epoch blocks, accepting only those that the first pass has seen.
-        let mut walk = EpochWalk::new(self.chain.clone()).with_expected_blocks(epoch_block_hashes);
+        let mut walk =
+            StateSyncEpochWalk::new(self.chain.clone()).with_expected_blocks(epoch_block_hashes);
         while let Some(blocks) = session.epoch_blocks(served_height, walk.height()).await? {
             speed.check(session)?;
             let store_task = tokio::task::spawn_blocking(move || {

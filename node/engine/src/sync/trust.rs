@@ -33,7 +33,7 @@ struct NewestEpochs {
     /// state sync stricter, and the next answer replaces it.
     reported_by_registry: Epoch,
     /// Whether state sync still has to wait for the registry's first answer.
-    awaits_registry: bool,
+    awaits_first_registry_answer: bool,
 }
 
 impl StateSyncTrust {
@@ -41,7 +41,7 @@ impl StateSyncTrust {
     /// has a registry, state sync waits for the registry's first answer.
     pub fn new(trusted_block: Option<TrustedBlock>, has_registry: bool) -> Self {
         let epochs = NewestEpochs {
-            awaits_registry: has_registry,
+            awaits_first_registry_answer: has_registry,
             ..NewestEpochs::default()
         };
         Self {
@@ -62,7 +62,7 @@ impl StateSyncTrust {
     pub fn note_registry_epoch(&self, epoch: Epoch) {
         self.epochs.send_modify(|epochs| {
             epochs.reported_by_registry = epoch;
-            epochs.awaits_registry = false;
+            epochs.awaits_first_registry_answer = false;
         });
     }
 
@@ -86,7 +86,9 @@ impl StateSyncTrust {
     async fn newest_epoch_within(&self, registry_timeout: Duration) -> Epoch {
         let mut changes = self.epochs.subscribe();
         let registry_answer = async {
-            let result = changes.wait_for(|epochs| !epochs.awaits_registry).await;
+            let result = changes
+                .wait_for(|epochs| !epochs.awaits_first_registry_answer)
+                .await;
             result.is_ok()
         };
         if timeout(registry_timeout, registry_answer).await.is_err() {
@@ -95,7 +97,7 @@ impl StateSyncTrust {
             );
             // Do not make the next attempt at state sync wait for the registry again.
             self.epochs
-                .send_modify(|epochs| epochs.awaits_registry = false);
+                .send_modify(|epochs| epochs.awaits_first_registry_answer = false);
         }
 
         let epochs = *self.epochs.borrow();
@@ -139,7 +141,7 @@ mod tests {
         let trust = StateSyncTrust::new(None, true);
         assert_eq!(trust.newest_epoch_within(Duration::ZERO).await, Epoch(0));
         assert!(
-            !trust.epochs.borrow().awaits_registry,
+            !trust.epochs.borrow().awaits_first_registry_answer,
             "the next copy begins at once"
         );
     }

@@ -176,7 +176,7 @@ fn after_a_restart_saved_transactions_return_to_the_pool_only_once_they_are_vali
         transactions: kept.map(Arc::clone).to_vec(),
         ..Recovered::default()
     };
-    let mut readmission = JournalReadmission::begin(&chain, &txpool, recovered);
+    let mut readmission = TxJournalReadmission::begin(&chain, &txpool, recovered);
     let in_pool = |tx: &Tx| txpool.contains(&tx.hash());
     assert!(in_pool(&good) && in_pool(&heavy) && in_pool(&dearer) && in_pool(&ahead));
     assert!(!in_pool(&mined) && !in_pool(&cheap) && !in_pool(&replaced) && !in_pool(&aside));
@@ -188,7 +188,7 @@ fn after_a_restart_saved_transactions_return_to_the_pool_only_once_they_are_vali
         .collect();
     assert_eq!(queued, [ahead.hash()], "behind a gap it waits");
     assert_eq!(readmission.refused_count, 3);
-    assert_eq!(readmission.deferred, [Arc::clone(&unfunded)]);
+    assert_eq!(readmission.awaiting_newer_head, [Arc::clone(&unfunded)]);
 
     // The blocks that this node missed bring the account its balance.
     let funds = Call {
@@ -199,5 +199,5 @@ fn after_a_restart_saved_transactions_return_to_the_pool_only_once_they_are_vali
     append(&chain, vec![funds.sign()], Vec::new());
     chain.publish().unwrap();
     readmission.admit_deferred(&chain, &txpool);
-    assert!(in_pool(&unfunded) && readmission.deferred.is_empty());
+    assert!(in_pool(&unfunded) && readmission.awaiting_newer_head.is_empty());
 }

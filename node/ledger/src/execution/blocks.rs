@@ -182,7 +182,7 @@ pub fn complete_block(
     let schedules = Schedules::read(spec, state)?;
     let mut header = header_after(&schedules, parent, parent_hash, found.timestamp, &builder)?;
     let rules = schedules.rules_of(spec, &header)?;
-    if spec.genesis.axolotl().min_term_blocks.is_some() {
+    if spec.genesis.axolotl().min_leader_term_blocks.is_some() {
         // The name of a successor, whichever: one that no validator has changes nothing.
         header.nonce = found.nonce;
     }

@@ -22,25 +22,25 @@ pub struct Governance<'a> {
     /// The set that votes on the block.
     pub validators: &'a ValidatorSet,
     /// The record that the block must carry, if it is the first of a recovery or forced epoch.
-    pub due: Option<DueRecord<'a>>,
+    pub record_due_in_block: Option<DueRecord<'a>>,
 }
 
 /// The record of a recovery or forced epoch that has no block yet.
 #[derive(Clone, Copy, Debug)]
 pub struct DueRecord<'a> {
     /// The record.
-    pub signed: &'a SignedRecord,
+    pub signed_record: &'a SignedRecord,
     /// The set that it succeeds.
-    pub succeeded: &'a ValidatorSet,
+    pub preceding_validator_set: &'a ValidatorSet,
     /// The set before that one, if the record adopts the block between the two.
-    pub adopting: Option<&'a ValidatorSet>,
+    pub validators_of_adopted_block: Option<&'a ValidatorSet>,
 }
 
 impl<'a> From<&'a ValidatorSet> for Governance<'a> {
     fn from(validators: &'a ValidatorSet) -> Self {
         Self {
             validators,
-            due: None,
+            record_due_in_block: None,
         }
     }
 }
@@ -104,7 +104,9 @@ fn check_authority(
     if spec.authorities.first_authority_key.is_none() {
         return Err(RequestFault::FixedMembership);
     }
-    let mut sets = [due.succeeded].into_iter().chain(due.adopting);
+    let mut sets = [due.preceding_validator_set]
+        .into_iter()
+        .chain(due.validators_of_adopted_block);
     let signer = sets.find_map(|set| {
         spec.authorities
             .signer(&spec.chain, set.ownership(), signed)
@@ -137,36 +139,39 @@ fn check_due(
     due: &DueRecord<'_>,
     request: Option<&Bytes>,
 ) -> Result<(), RequestFault> {
-    let number = due.signed.record.number;
+    let number = due.signed_record.record.number;
     let signed = decode(spec, request.ok_or(RequestFault::Missing(number))?)?;
-    if signed.record != due.signed.record {
+    if signed.record != due.signed_record.record {
         return Err(RequestFault::Other(number));
     }
     check_authority(spec, due, &signed)?;
     match signed.record.kind {
         RecordKind::Restart => {
             check_restart(&spec.chain, &spec.authorities, &signed)?;
-            check_consent(&spec.chain, due.succeeded, &signed).map_err(ChainRestartFault::from)?;
+            check_consent(&spec.chain, due.preceding_validator_set, &signed)
+                .map_err(ChainRestartFault::from)?;
         }
-        _ => check_acknowledgements(&spec.chain, &signed, due.succeeded)?,
+        _ => check_acknowledgements(&spec.chain, &signed, due.preceding_validator_set)?,
     }
-    if let Some(governing) = due.adopting {
+    if let Some(governing) = due.validators_of_adopted_block {
         check_governing_acknowledgements(&spec.chain, &signed, governing)?;
     }
     // Nodes serve the record from this block, so it must keep the owners' consent. If the adopted block began the succeeded epoch,
     // that consent is of the epoch before, which is not at hand here.
-    let epoch = due.succeeded.epoch();
+    let epoch = due.preceding_validator_set.epoch();
     let statements = signed
         .record
         .handover
         .iter()
         .flat_map(|handover| &handover.seal_statements);
     let mut locks = statements.filter_map(|signed| signed.statement.lock.as_ref());
-    if due.succeeded.ownership().is_some()
-        && locks.all(|lock| lock.carried_record_epoch != Some(epoch))
-        && !spec
-            .authorities
-            .has_data_loss_consent(&spec.chain, &signed, due.succeeded)
+    if due.preceding_validator_set.ownership().is_some()
+        && locks.all(|lock| lock.locked_block_record_epoch != Some(epoch))
+        && !spec.authorities.has_data_loss_consent(
+            &spec.chain,
+            &signed,
+            due.preceding_validator_set,
+        )
     {
         return Err(RequestFault::LossNotAccepted(epoch));
     }
@@ -183,7 +188,7 @@ pub(super) fn check_requests(
     if requests.len() > MAX_REQUESTS {
         return Err(RequestFault::Count(requests.len()));
     }
-    if let Some(due) = &governance.due {
+    if let Some(due) = &governance.record_due_in_block {
         return check_due(spec, due, requests.first());
     }
     for request in requests {
@@ -199,8 +204,8 @@ pub(super) fn requests_of(
     height: u64,
     mut offered: Vec<Bytes>,
 ) -> Vec<Bytes> {
-    if let Some(due) = &governance.due {
-        return vec![encode_record(due.signed)];
+    if let Some(due) = &governance.record_due_in_block {
+        return vec![encode_record(due.signed_record)];
     }
     offered.retain(|request| check_request(spec, governance.validators, height, request).is_ok());
     offered.truncate(MAX_REQUESTS);

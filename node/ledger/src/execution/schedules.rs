@@ -99,9 +99,10 @@ impl Schedules {
                     height,
                     &GenesisOnlyParams::from(&spec.genesis),
                 )?;
-                let values = change.request().map(|request| &request.values);
+                let values = change.request().map(|request| &request.new_values);
                 // Owners have approved any parameter record that is valid.
-                let is_approved = values.is_some_and(|values| values.administrators.is_some())
+                let is_approved = values
+                    .is_some_and(|values| values.administrator_changes.is_some())
                     && (signed.record.ownership.is_some() || has_offline_approval(spec, &signed));
                 if change.replaces_administrators(&self.params.at(height)) {
                     if !is_approved {

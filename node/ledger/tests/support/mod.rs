@@ -96,7 +96,7 @@ impl TestChain {
         let validators = ValidatorSet::new(
             &chain,
             &document.first_epoch_record(),
-            document.axolotl().quorum,
+            document.axolotl().quorum_rule,
         );
         let (spec, diff) = ChainSpec::of_existing_chain(document).unwrap();
         let state = MemoryState::from_diff(&diff);
@@ -114,10 +114,10 @@ impl TestChain {
     pub fn governance(&self) -> Governance<'_> {
         Governance {
             validators: &self.validators,
-            due: self.due.as_ref().map(|(signed, succeeded)| DueRecord {
-                signed,
-                succeeded,
-                adopting: None,
+            record_due_in_block: self.due.as_ref().map(|(signed, succeeded)| DueRecord {
+                signed_record: signed,
+                preceding_validator_set: succeeded,
+                validators_of_adopted_block: None,
             }),
         }
     }

@@ -35,7 +35,7 @@ fn block(height: u64) -> SyncBlock {
             epoch: Epoch(1),
             height: Height(height),
             round: Round(2),
-            block: Hash([6; 32]),
+            block_hash: Hash([6; 32]),
             signatures: vec![(key.public(), key.sign(b"vote"))],
         }),
     }
@@ -45,7 +45,7 @@ fn block(height: u64) -> SyncBlock {
 fn record() -> SignedRecord {
     let (authority, member) = (KeyPair::from_seed(&[4; 32]), KeyPair::from_seed(&[5; 32]));
     let ballot = Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 3,
             id: StartId([1; 16]),
         },
@@ -66,14 +66,15 @@ fn record() -> SignedRecord {
             ballot,
             seal_statements: Vec::new(),
             base_block_hash: Hash([6; 32]),
-            is_base_adopted: true,
+            finalizes_locked_base_block: true,
         })),
         ownership: None,
     };
     let chain = status().chain;
     let draft = record.hash(&chain);
     let mut signed = record.sign(&chain, &authority);
-    signed.acknowledgements = vec![DraftAcknowledgement::new(&chain, ballot, &draft, &member)];
+    signed.draft_acknowledgements =
+        vec![DraftAcknowledgement::new(&chain, ballot, &draft, &member)];
     signed
 }
 

@@ -238,7 +238,7 @@ async fn the_largest_messages_pass() {
             epoch: Epoch(0),
             height: Height(5),
             round: Round(0),
-            block: Hash([3; 32]),
+            block_hash: Hash([3; 32]),
             signatures: vec![(PublicKey([1; 32]), Signature([2; 64]))],
         }),
     };

@@ -56,7 +56,7 @@ impl ReadTimes {
         let ms = since.as_millis().max(1);
         let per_second = (u128::from(calls) * 1_000 + ms / 2) / ms;
         Some(ReadLoad {
-            per_second: u32::try_from(per_second).unwrap_or(u32::MAX),
+            calls_per_second: u32::try_from(per_second).unwrap_or(u32::MAX),
             p50_ms: at(50),
             p99_ms: at(99),
         })

@@ -83,7 +83,7 @@ impl Search {
             (Order::OldestFirst, cursor) => cursor.saturating_add(1).max(first)..end,
         };
         let found = find(all.clone(), self.size)?;
-        let (page, rest) = match (found.positions.get(self.size - 1), self.order) {
+        let (page, rest) = match (found.heights_and_indexes.get(self.size - 1), self.order) {
             (None, _) => (all, 0..0),
             (Some(&(Height(last), _)), Order::NewestFirst) => (last..all.end, all.start..last),
             (Some(&(Height(last), _)), Order::OldestFirst) => {
@@ -91,7 +91,10 @@ impl Search {
             }
         };
         let beyond = find(rest.clone(), 1)?;
-        Ok((page, beyond.positions.is_empty() && covers(&beyond, &rest)))
+        Ok((
+            page,
+            beyond.heights_and_indexes.is_empty() && covers(&beyond, &rest),
+        ))
     }
 
     /// Returns the transactions, newest first, and their receipts.
@@ -108,7 +111,7 @@ impl Search {
             return Err(not_indexed(found.complete_from_height));
         }
         let (mut txs, mut receipts) = (rpc.answer(), rpc.answer());
-        for places in found.positions.chunk_by(|a, b| a.0 == b.0) {
+        for places in found.heights_and_indexes.chunk_by(|a, b| a.0 == b.0) {
             write_block(rpc, places, &mut txs, &mut receipts)?;
         }
         let (is_first, is_last) = match self.order {

@@ -142,7 +142,7 @@ fn next_sending(
     loop {
         rpc.call_deadline.check()?;
         let next = in_blocks(rpc, &sender, blocks.clone(), Order::OldestFirst, 1)?;
-        let Some(&(Height(height), _)) = next.positions.first() else {
+        let Some(&(Height(height), _)) = next.heights_and_indexes.first() else {
             return Ok(None);
         };
         *read += 1;
@@ -233,7 +233,7 @@ fn deployed_by_index(
         Order::OldestFirst,
         FIRST_TRANSACTIONS,
     )?
-    .positions;
+    .heights_and_indexes;
     first.dedup_by_key(|(height, _)| *height);
     for (Height(height), _) in first {
         rpc.call_deadline.check()?;

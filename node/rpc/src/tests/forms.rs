@@ -50,7 +50,7 @@ pub(super) struct Varied {
 impl Varied {
     pub(super) async fn new() -> Self {
         let options = StorageOptions {
-            address_index: Some(true),
+            indexes_by_address: Some(true),
             ..StorageOptions::default()
         };
         let fixture = Fixture::with(RpcLimits::default(), options);

@@ -69,7 +69,7 @@ async fn merged_reads_are_answered_as_alone_or_deferred_uncounted() {
         .metrics
         .reads()
         .take(Duration::from_secs(1));
-    assert_eq!(load.unwrap().per_second, 3);
+    assert_eq!(load.unwrap().calls_per_second, 3);
     let mut expected = vec![Value::Null; deferred.len()];
     for one in &answered {
         expected.push(post(&server, one).await);

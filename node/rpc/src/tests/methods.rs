@@ -279,8 +279,8 @@ async fn logs_are_found_and_bounded() {
 #[tokio::test]
 async fn a_search_of_blocks_that_were_dropped_is_refused() {
     let options = StorageOptions {
-        address_index: Some(true),
-        segment_bytes: 16 << 10,
+        indexes_by_address: Some(true),
+        block_log_segment_bytes: 16 << 10,
         state_history: StateHistory::Blocks(128),
         ..StorageOptions::default()
     };
@@ -481,7 +481,7 @@ async fn what_clients_probe_is_answered() {
     let head = fixture.context.chain.head();
     let chain = fixture.context.chain.spec().chain;
     certificate.verify(&chain, &head.validators).unwrap();
-    assert_eq!(certificate.block.0, head.hash.0);
+    assert_eq!(certificate.block_hash.0, head.hash.0);
     let membership = ok(&rpc, "axolotl_getMembership", json!([])).await;
     assert_eq!(membership["quorum"], 1);
     assert_eq!(membership["validators"].as_array().unwrap().len(), 1);
@@ -569,7 +569,7 @@ async fn an_address_has_its_transactions_newest_first() {
     assert_eq!(error.to_json()["data"]["reason"], "no_address_index");
 
     let options = StorageOptions {
-        address_index: Some(true),
+        indexes_by_address: Some(true),
         ..StorageOptions::default()
     };
     let fixture = Fixture::with(RpcLimits::default(), options);

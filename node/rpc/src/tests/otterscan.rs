@@ -15,7 +15,7 @@ const ERROR: [u8; 5] = hex!("deadbeef01");
 
 fn indexing(state_history: StateHistory) -> (Fixture, Arc<Rpc>) {
     let options = StorageOptions {
-        address_index: Some(true),
+        indexes_by_address: Some(true),
         state_history,
         ..StorageOptions::default()
     };

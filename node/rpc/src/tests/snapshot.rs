@@ -37,7 +37,7 @@ fn ticket(fixture: &Fixture) -> SnapshotReadTicket {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let ticket = SnapshotReadTicket {
         genesis_hash: fixture.context.chain.spec().chain.genesis_hash,
-        node: fixture.validator.public(),
+        readable_node_key: fixture.validator.public(),
         issued_ms: now.as_millis() as u64,
         includes_old_blocks: true,
         max_cpu_percent: 100,
@@ -88,7 +88,10 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
         (signed(valid.clone(), &stranger), "no_ticket"),
         (changed(&|t| t.max_cpu_percent = 99), "no_ticket"),
         (changed(&|t| t.issued_ms += 1), "no_ticket"),
-        (resigned(&|t| t.node = stranger.public()), "no_ticket"),
+        (
+            resigned(&|t| t.readable_node_key = stranger.public()),
+            "no_ticket",
+        ),
         (resigned(&|t| t.genesis_hash = Hash([7; 32])), "no_ticket"),
         (resigned(&|t| t.issued_ms -= 600_000), "stale_ticket"),
         (resigned(&|t| t.issued_ms += 600_000), "stale_ticket"),
@@ -98,7 +101,7 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
 
     let file = ask(&server, Some(&valid)).await.bytes().await.unwrap();
     let contents = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
-    assert_eq!(contents.block, chain.head().hash);
+    assert_eq!(contents.block_hash, chain.head().hash);
     assert_eq!(contents.older_block_count, 2);
     assert_eq!(refusal(&server, Some(&valid)).await, "stale_ticket");
 

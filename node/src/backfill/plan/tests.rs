@@ -115,7 +115,7 @@ fn block(bytes: usize) -> UnverifiedBlock {
             epoch: Epoch(0),
             height: Height(1),
             round: Round(0),
-            block: Hash([0; 32]),
+            block_hash: Hash([0; 32]),
             signatures: Vec::new(),
         }),
         receipts: Some(Bytes::new()),

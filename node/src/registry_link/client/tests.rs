@@ -52,13 +52,13 @@ fn me() -> KeyPair {
 
 fn problem_of(status: StatusCode, kind: &str) -> Response {
     let body = Problem {
-        kind: kind.to_owned(),
+        type_uri: kind.to_owned(),
         title: "x".to_owned(),
         status: status.as_u16(),
         code: "x".to_owned(),
         data: None,
         detail: "x".to_owned(),
-        proof: None,
+        signed_stop_order: None,
     };
     (status, Json(body)).into_response()
 }
@@ -118,15 +118,15 @@ async fn register(
         return problem_of(StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN);
     }
     Json(RegisterResponse {
-        proofs: FrontierProofs::default(),
+        frontier_proofs: FrontierProofs::default(),
         order_not_to_vote: None,
-        certificate: None,
-        is_registry_reading_archive: false,
+        highest_certificate: None,
+        is_registry_reading_backup: false,
         node_id: NodeId::numbered(1),
         role: Role::Validator,
         genesis: (n > 2).then(genesis),
         genesis_hash: None,
-        registrations_missing: usize::from(n == 2),
+        nodes_missing_for_genesis: usize::from(n == 2),
         message: "waiting for 1 more node".to_owned(),
         authority_key: authority().public(),
         heartbeat_interval_ms: 1,
@@ -151,12 +151,12 @@ async fn heartbeat(
         return problem_of(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE);
     }
     Json(HealthResponse {
-        proofs: FrontierProofs::default(),
-        must_keep_holding_votes: false,
+        frontier_proofs: FrontierProofs::default(),
+        is_still_ordered_not_to_vote: false,
         epochs_lacking_end_certificate: Vec::new(),
-        history_offers: Vec::new(),
-        joining_nodes: Vec::new(),
-        certificate: None,
+        old_block_offers: Vec::new(),
+        state_sync_priority_nodes: Vec::new(),
+        highest_certificate: None,
         node_id: beat.node_id,
         counted_as_heartbeat: true,
         state: NodeState::Healthy,
@@ -244,7 +244,7 @@ fn context() -> DirectiveContext {
         authority: ObeyedAuthority::new(
             chain,
             authorities,
-            axolotl_common::AuthorityMandate::default(),
+            axolotl_common::LastObeyedAuthority::default(),
         )
         .unwrap(),
         last: 5,
@@ -255,18 +255,18 @@ fn request() -> RegisterRequest {
     RegisterRequest {
         node_id: None,
         epoch: None,
-        wants_first_seat: false,
+        wants_first_genesis_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([1; 16]),
         incarnation: 1,
-        process: ProcessId([1; 16]),
+        process_id: ProcessId([1; 16]),
         genesis_hash: None,
-        addresses: vec!["/ip4/127.0.0.1/tcp/1".to_owned()],
+        p2p_addresses: vec!["/ip4/127.0.0.1/tcp/1".to_owned()],
         http_url: "http://127.0.0.1:1".to_owned(),
         rpc_url: "http://127.0.0.1:2".to_owned(),
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::default(),
     }
 }
 
@@ -311,34 +311,34 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
-            certificate: None,
+            head_certificate: None,
             head_timestamp: None,
-            damage: None,
+            block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: None,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
-            tls_expiry: None,
-            proposal: None,
-            txpool_synced_epoch: None,
-            state: None,
-            data_lost: false,
+            tls_expires_unix_s: None,
+            pending_governance_proposal: None,
+            txpools_copied_up_to_epoch: None,
+            state_history: None,
+            is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
-            history: None,
+            block_retention: None,
             peer_count: 0,
             reachable_peers: vec![],
             syncing: false,
-            catching_up: None,
+            catch_up_progress: None,
             resources: None,
             last_commit_age_ms: None,
-            commits: None,
+            commit_stats: None,
             voting: false,
             unfit_reason: None,
             sealed_epoch: None,
-            votes: Vec::new(),
-            proposal_faults: Vec::new(),
-            evidence: Vec::new(),
+            received_votes: Vec::new(),
+            block_proposal_faults: Vec::new(),
+            equivocation_evidence: Vec::new(),
         },
         updates,
         interval: Some(Duration::from_millis(20)),
@@ -392,34 +392,34 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
-            certificate: None,
+            head_certificate: None,
             head_timestamp: None,
-            damage: None,
+            block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: None,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
-            tls_expiry: None,
-            proposal: None,
-            txpool_synced_epoch: None,
-            state: None,
-            data_lost: false,
+            tls_expires_unix_s: None,
+            pending_governance_proposal: None,
+            txpools_copied_up_to_epoch: None,
+            state_history: None,
+            is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
-            history: None,
+            block_retention: None,
             peer_count: 0,
             reachable_peers: vec![],
             syncing: false,
-            catching_up: None,
+            catch_up_progress: None,
             resources: None,
             last_commit_age_ms: None,
-            commits: None,
+            commit_stats: None,
             voting: true,
             unfit_reason: None,
             sealed_epoch: None,
-            votes: Vec::new(),
-            proposal_faults: Vec::new(),
-            evidence: Vec::new(),
+            received_votes: Vec::new(),
+            block_proposal_faults: Vec::new(),
+            equivocation_evidence: Vec::new(),
         },
         updates,
         interval: Some(Duration::from_secs(3_600)),
@@ -561,7 +561,7 @@ fn proofs() -> FrontierProofs {
         epoch: Epoch(3),
         height: Height(24),
         round: Round(0),
-        block: Hash([6; 32]),
+        block_hash: Hash([6; 32]),
         signatures: Vec::new(),
     };
     FrontierProofs {
@@ -583,7 +583,7 @@ async fn refusing(status: u16, routes: Router) -> RegistryClient {
     let frontier = async |Json(question): Json<FrontierRequest>| {
         assert_eq!(question.epoch, Epoch(3));
         Json(FrontierResponse {
-            proofs: proofs(),
+            frontier_proofs: proofs(),
             ..FrontierResponse::default()
         })
     };
@@ -661,7 +661,7 @@ async fn a_node_that_is_refused_while_it_runs_gets_the_proofs() {
             let shown = async {
                 loop {
                     if let PresenceUpdate::Frontier(frontier) = heard.recv().await.unwrap() {
-                        return frontier.proofs;
+                        return frontier.frontier_proofs;
                     }
                 }
             };

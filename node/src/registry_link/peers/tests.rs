@@ -53,7 +53,7 @@ impl Directory {
             authority: ObeyedAuthority::new(
                 chain,
                 authorities,
-                axolotl_common::AuthorityMandate::default(),
+                axolotl_common::LastObeyedAuthority::default(),
             )
             .unwrap(),
             last: 0,

@@ -16,7 +16,7 @@ fn proof(height: u64) -> FinalityProof {
         epoch: Epoch(0),
         height: Height(height),
         round: Round(0),
-        block: Hash([height as u8; 32]),
+        block_hash: Hash([height as u8; 32]),
         signatures: Vec::new(),
     })
 }

@@ -24,10 +24,10 @@ pub(crate) fn checkpoint(height: u64) -> Checkpoint {
         hash: header.hash_slow(),
         header,
         log_position: 0,
-        sets: Default::default(),
-        begins: false,
-        due: None,
-        generation: 0,
+        validator_sets: Default::default(),
+        newest_epoch_starts_at_next_block: false,
+        record_due_in_next_block: None,
+        authority_generation: 0,
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
     },
     planning,
     types::{
-        effect::{EffectCollector, Moment},
+        effect::{ClockReadings, EffectCollector},
         instance::{Instance, InstanceExit, InstanceOrigin, StoredManagedNode},
         node::NodeRecord,
         reason::RemovalReason,
@@ -43,7 +43,7 @@ pub(crate) const AT: Now = Duration::from_secs(100);
 
 pub(crate) fn output() -> EffectCollector {
     EffectCollector::new(
-        Moment {
+        ClockReadings {
             now: Now::ZERO,
             wall_ms: 0,
         },
@@ -61,7 +61,7 @@ pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
     let instance = Instance {
         node: node.clone(),
         spawn_attempt: 1,
-        info: RuntimeInfo::Process { pid: 1 },
+        runtime_info: RuntimeInfo::Process { pid: 1 },
         runtime_handle: String::new(),
         public_rpc_url: None,
         machine: None,
@@ -148,34 +148,34 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         tx_pool_size: 0,
         tx_pool_queued: 0,
         base_fee: None,
-        certificate: None,
+        head_certificate: None,
         head_timestamp: None,
-        damage: None,
+        block_damage: None,
         recently_ended_halt: None,
         epoch_end_certificates: Vec::new(),
         configured_oldest_block: None,
         damaged_block_ranges: axolotl_common::BlockRanges::default(),
-        tls_expiry: None,
-        proposal: None,
-        txpool_synced_epoch: None,
-        state: None,
-        data_lost: false,
+        tls_expires_unix_s: None,
+        pending_governance_proposal: None,
+        txpools_copied_up_to_epoch: None,
+        state_history: None,
+        is_data_directory_lost: false,
         is_archive_node: false,
         params: None,
-        history: None,
+        block_retention: None,
         peer_count: 0,
         reachable_peers: others.iter().map(|other| key(*other).public()).collect(),
         syncing: false,
-        catching_up: None,
+        catch_up_progress: None,
         resources: None,
         last_commit_age_ms: None,
-        commits: None,
+        commit_stats: None,
         voting: true,
         unfit_reason: None,
         sealed_epoch: None,
-        votes: Vec::new(),
-        proposal_faults: Vec::new(),
-        evidence: Vec::new(),
+        received_votes: Vec::new(),
+        block_proposal_faults: Vec::new(),
+        equivocation_evidence: Vec::new(),
     };
     heartbeats::heartbeat(&mut state.kernel, now, 0, &key(i).public(), beat).unwrap();
 }
@@ -250,7 +250,7 @@ fn a_validator_counts_as_recently_seen_for_a_while_after_it_or_a_peer_reports_it
         let lately: Vec<bool> = observed
             .seats
             .iter()
-            .map(|seat| seat.has_recent_report)
+            .map(|seat| seat.was_recently_heard_from)
             .collect();
         assert_eq!(lately, expected, "after {seconds} s");
         assert_eq!(
@@ -304,7 +304,7 @@ pub(crate) fn beat_of(
 ) {
     let report = |other: u8| VoteReport {
         validator: key(other).public(),
-        height: Height(if missed.contains(&other) { 90 } else { 100 }),
+        last_vote_height: Height(if missed.contains(&other) { 90 } else { 100 }),
         last_vote_age_ms: 9_000,
         votes_missing_for_ms: missed.contains(&other).then_some(8_500),
     };
@@ -319,7 +319,7 @@ pub(crate) fn beat_of(
         .clone()
         .unwrap();
     beat.sequence_number += 1;
-    beat.votes = (1..=4).filter(|other| *other != i).map(report).collect();
+    beat.received_votes = (1..=4).filter(|other| *other != i).map(report).collect();
     change(&mut beat);
     heartbeats::heartbeat(&mut state.kernel, now, 0, &key(i).public(), beat).unwrap();
 }
@@ -358,14 +358,19 @@ fn votes_shown(state: &Cluster, now: Now, i: u8) -> (bool, Option<&'static str>)
     let node = &status.nodes[&NodeId::numbered(i.into())];
     (
         node.voting,
-        node.symptom.as_ref().map(|symptom| symptom.code.code()),
+        node.voting_fault
+            .as_ref()
+            .map(|symptom| symptom.code.code()),
     )
 }
 
 /// Four members of which node1 leads, node4 being missed by the two others.
 fn not_voting() -> Cluster {
     let mut state = state(4);
-    state.kernel.conduct.set_leader(Some(NodeId::numbered(1)));
+    state
+        .kernel
+        .validator_conduct
+        .set_leader(Some(NodeId::numbered(1)));
     for i in 1..=3 {
         beat_missing(&mut state, AT, i, &[4]);
     }
@@ -390,7 +395,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     let silent: Vec<bool> = observed
         .seats
         .iter()
-        .map(|seat| seat.undelivered_votes.is_some())
+        .map(|seat| seat.vote_silence.is_some())
         .collect();
     assert_eq!(silent, [false, false, false, true]);
     let plan = planning::plan(&mut state, AT, None);
@@ -461,7 +466,7 @@ fn the_missing_votes_flag_is_cleared_without_an_event_when_heartbeats_stop_too()
         beat_missing(&mut state, later, i, &[4]);
     }
     assert_eq!(review(&mut state, later), []);
-    assert!(state.kernel.conduct.silences().is_empty());
+    assert!(state.kernel.validator_conduct.silences().is_empty());
 }
 
 #[test]
@@ -479,15 +484,15 @@ fn a_heartbeat_with_more_vote_reports_than_the_maximum_of_validators_is_refused(
         .unwrap();
     let report = VoteReport {
         validator: key(2).public(),
-        height: Height(1),
+        last_vote_height: Height(1),
         last_vote_age_ms: 0,
         votes_missing_for_ms: None,
     };
     beat.sequence_number += 1;
-    beat.votes = vec![report.clone(); MAX_MEMBERS];
+    beat.received_votes = vec![report.clone(); MAX_MEMBERS];
     heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat.clone()).unwrap();
     beat.sequence_number += 1;
-    beat.votes.push(report);
+    beat.received_votes.push(report);
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     assert!(
         matches!(refused, Err(CallRefusal::Invalid { field: "votes", .. })),
@@ -508,7 +513,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     let report = |other: u8, invalid, not_in_time| BlockProposalFaultReport {
         validator: key(other).public(),
         invalid_blocks: invalid,
-        not_in_time,
+        blocks_not_executed_in_time: not_in_time,
         withheld_blocks: 0,
     };
     let reports = [
@@ -520,16 +525,18 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     for (i, reports) in reports {
         let mut beat = last_beat(&state, i);
         beat.sequence_number += 1;
-        beat.proposal_faults = reports;
+        beat.block_proposal_faults = reports;
         heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(i).public(), beat).unwrap();
     }
     let status = status::status(&state, AT, crate::views::status::Overview::default());
     let shown = |i: u64| {
-        let faults = status.nodes[&NodeId::numbered(i)].proposal_faults.clone()?;
+        let faults = status.nodes[&NodeId::numbered(i)]
+            .block_proposal_faults
+            .clone()?;
         let reporters: Vec<String> = faults.reporters.iter().map(ToString::to_string).collect();
         Some((
             faults.invalid_blocks,
-            faults.not_in_time,
+            faults.blocks_not_executed_in_time,
             reporters.join(" "),
         ))
     };
@@ -538,7 +545,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     assert_eq!(shown(4), Some((3, 5, "node1 node2".into())));
     let mut beat = last_beat(&state, 1);
     beat.sequence_number += 1;
-    beat.proposal_faults = vec![report(4, 1, 1); MAX_MEMBERS + 1];
+    beat.block_proposal_faults = vec![report(4, 1, 1); MAX_MEMBERS + 1];
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     let field = "proposal_faults";
     assert!(
@@ -597,7 +604,7 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
         (None, 14, false),
     ] {
         let timing = ConsensusTiming {
-            exit_veto_ms,
+            seal_veto_after_exits_ms: exit_veto_ms,
             ..ConsensusTiming::default()
         };
         // All four were started at 0, and two have not reported since.
@@ -636,7 +643,7 @@ fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
     };
     assert_eq!(candidates(&state), std::slice::from_ref(&label));
     state.kernel.fleet.update(&label, &mut output(), |record| {
-        record.removing = Some(RemovalReason::Surplus);
+        record.removal_reason = Some(RemovalReason::Surplus);
     });
     assert!(candidates(&state).is_empty());
 }
@@ -648,19 +655,19 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
     state.kernel.nodes.forget(&NodeId::numbered(3));
     let request = RegisterRequest {
         node_id: None,
-        wants_first_seat: false,
+        wants_first_genesis_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([3; 16]),
         incarnation: 1,
-        process: ProcessId([3; 16]),
+        process_id: ProcessId([3; 16]),
         genesis_hash: None,
         epoch: None,
-        addresses: vec!["/dns4/node3/tcp/50051".to_owned()],
+        p2p_addresses: vec!["/dns4/node3/tcp/50051".to_owned()],
         http_url: "http://node3:8080".to_owned(),
         rpc_url: "http://node3:8545".to_owned(),
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::default(),
     };
     for grant in [
         None,
@@ -669,7 +676,7 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
         let caller = RegistrationCaller {
             key: key(3).public(),
             request_counter: 1,
-            grant,
+            token_rights: grant,
             wall_ms: 1,
         };
         let registered = registration::register(&state.kernel, AT, &caller, &request).unwrap();

@@ -6,7 +6,8 @@ use axolotl_common::{
     NodeId,
     recovery::StartId,
     registry_api::{
-        BeginMaintenance, EndMaintenance, Notice, PlanResponse, RecoverRequest, UpgradeRequest,
+        AcceptedChangeResponse, BeginMaintenance, EndMaintenance, Notice, RecoverRequest,
+        UpgradeRequest,
     },
     tokens::TokenId,
 };
@@ -18,7 +19,7 @@ use crate::{
         admin_call::AdminCall,
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
         instance::Instance,
         node::DepartureKind,
         refusal::CallRefusal,
@@ -34,7 +35,7 @@ pub struct AdminInputs<'a> {
 
 impl AdminInputs<'_> {
     /// Records an administrative call, before it is handled.
-    pub fn record_call(&mut self, at: Moment, call: AdminCall) -> InputOutcome<()> {
+    pub fn record_call(&mut self, at: ClockReadings, call: AdminCall) -> InputOutcome<()> {
         self.core
             .turn(at, |_, out| out.event(&ClusterEvent::AdminCall(call)))
     }
@@ -42,9 +43,9 @@ impl AdminInputs<'_> {
     /// `POST /scale`: sets the desired number of validators.
     pub fn scale(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         target: usize,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).scale(target))
     }
@@ -52,9 +53,9 @@ impl AdminInputs<'_> {
     /// `POST /scale`: sets the minimum number of observers.
     pub fn scale_observers(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         requested: usize,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             core.operator(out).scale_observers(requested)
         })
@@ -64,10 +65,10 @@ impl AdminInputs<'_> {
     /// decision.
     pub fn set_standing(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         label: &NodeId,
         standing: SeatApproval,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let decided = core.operator(out).set_approval(label, standing)?;
             core.registrar(out).form_genesis_if_ready()?;
@@ -78,9 +79,9 @@ impl AdminInputs<'_> {
     /// `POST /nodes/{id}/start`.
     pub fn start_node(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         label: &NodeId,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).start(label))
     }
@@ -88,9 +89,9 @@ impl AdminInputs<'_> {
     /// Returns the decision to kill a node on request, and its instance.
     pub fn kill(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         label: &NodeId,
-    ) -> InputOutcome<Result<(PlanResponse, Instance), CallError>> {
+    ) -> InputOutcome<Result<(AcceptedChangeResponse, Instance), CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).kill(label))
     }
@@ -98,10 +99,10 @@ impl AdminInputs<'_> {
     /// Removes a node from the validators and then stops it.
     pub fn leave(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         label: &NodeId,
         how: DepartureKind,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             core.operator(out).drain_or_delete(label, how)
         })
@@ -110,10 +111,10 @@ impl AdminInputs<'_> {
     /// `POST /nodes/{id}/prune`: releases the data of a removed node.
     pub fn prune(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         label: &NodeId,
         force: bool,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).prune(label, force))
     }
@@ -122,10 +123,10 @@ impl AdminInputs<'_> {
     /// requested one, as the runtime starts it.
     pub fn upgrade(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: &UpgradeRequest,
         release: String,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).upgrade(request, release))
     }
@@ -133,9 +134,9 @@ impl AdminInputs<'_> {
     /// `POST /upgrade/pause`, `/upgrade/resume` and `/upgrade/abort`.
     pub fn change_upgrade(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         change: UpgradeChange,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).change_upgrade(change))
     }
@@ -143,9 +144,9 @@ impl AdminInputs<'_> {
     /// `POST /maintenance/begin`.
     pub fn begin_maintenance(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: &BeginMaintenance,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let decided = match core.views().zone_check(at.now) {
                 Some(check) => requests::begin(&check, request, at.wall_ms)?,
@@ -158,9 +159,9 @@ impl AdminInputs<'_> {
     /// `POST /maintenance/end`.
     pub fn end_maintenance(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: &EndMaintenance,
-    ) -> InputOutcome<PlanResponse> {
+    ) -> InputOutcome<AcceptedChangeResponse> {
         self.core.turn(at, |core, out| {
             let decided = requests::end(&core.cluster, request);
             core.operator(out).apply_maintenance(decided)
@@ -168,7 +169,7 @@ impl AdminInputs<'_> {
     }
 
     /// Replaces the token with which any node may connect.
-    pub fn rotate_join_token(&mut self, at: Moment, fresh: TokenId) -> InputOutcome<()> {
+    pub fn rotate_join_token(&mut self, at: ClockReadings, fresh: TokenId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.tokens.rotate_join_token(fresh, out);
         })
@@ -177,7 +178,7 @@ impl AdminInputs<'_> {
     /// Issues a token for one validator.
     pub fn issue_token(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         token: ValidatorToken,
     ) -> InputOutcome<Result<(), CallError>> {
         self.core
@@ -187,7 +188,7 @@ impl AdminInputs<'_> {
     /// Revokes a token for a validator.
     pub fn revoke_token(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         id: &TokenId,
     ) -> InputOutcome<Result<(), CallError>> {
         self.core
@@ -196,7 +197,7 @@ impl AdminInputs<'_> {
 
     /// `POST /shutdown`: stops managed nodes in order and starts none any more. Returns the
     /// decision.
-    pub fn shut_down(&mut self, at: Moment) -> InputOutcome<Notice> {
+    pub fn shut_down(&mut self, at: ClockReadings) -> InputOutcome<Notice> {
         self.core
             .turn(at, |core, out| core.operator(out).shut_down())
     }
@@ -204,7 +205,7 @@ impl AdminInputs<'_> {
     /// `POST /recover`. Returns the decision. `fresh` names a new start, should one be needed.
     pub fn grant_recovery(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: &RecoverRequest,
         fresh: StartId,
     ) -> InputOutcome<Result<Notice, CallError>> {

@@ -1,6 +1,6 @@
 //! Backups and archives: what the archiver reports, and what operators decide about archives.
 
-use axolotl_common::registry_api::{ArchiveProgress, BackupSuccess, DisownRequest};
+use axolotl_common::registry_api::{ArchiverReport, BackupSuccess, DisownTimelineRequest};
 
 use super::Core;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     kernel::{frontier, frontier_sources::archives::BackupArchiveReports},
     types::{
         call::CallError,
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
         refusal::CallRefusal,
     },
 };
@@ -21,7 +21,7 @@ pub struct BackupInputs<'a> {
 
 impl BackupInputs<'_> {
     /// `POST /backup/success`.
-    pub fn report_success(&mut self, at: Moment, report: BackupSuccess) -> InputOutcome<()> {
+    pub fn report_success(&mut self, at: ClockReadings, report: BackupSuccess) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.backups.succeeded(report, out))
     }
@@ -37,8 +37,8 @@ impl BackupInputs<'_> {
     /// `POST /backup/progress`. Before the genesis there is nothing to lag behind.
     pub fn report_archive_progress(
         &mut self,
-        at: Moment,
-        progress: ArchiveProgress,
+        at: ClockReadings,
+        progress: ArchiverReport,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             backups::note_progress(&mut core.cluster, progress, out);
@@ -48,8 +48,8 @@ impl BackupInputs<'_> {
     /// `POST /backup/disown`.
     pub fn disown(
         &mut self,
-        at: Moment,
-        request: &DisownRequest,
+        at: ClockReadings,
+        request: &DisownTimelineRequest,
     ) -> InputOutcome<Result<(), CallError>> {
         self.core.turn(at, |core, _| {
             Ok(frontier::disown(&mut core.cluster.kernel, request)
@@ -58,7 +58,7 @@ impl BackupInputs<'_> {
     }
 
     /// `DELETE /backup/archives`.
-    pub fn forget_archives(&mut self, at: Moment) -> InputOutcome<()> {
+    pub fn forget_archives(&mut self, at: ClockReadings) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.backup_archive_reports = BackupArchiveReports::default();
             core.cluster.backups.forget_archives(out);

@@ -3,7 +3,7 @@
 use axolotl_common::{
     ForkChange,
     params::ParamsRequest,
-    registry_api::{EndorsementRequest, Notice, OwnerChange, PlanResponse},
+    registry_api::{AcceptedChangeResponse, EndorsementRequest, Notice, OwnerChange},
 };
 
 use super::Core;
@@ -12,7 +12,7 @@ use crate::{
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
         refusal::CallRefusal,
     },
 };
@@ -28,40 +28,43 @@ impl GovernanceInputs<'_> {
     /// cancels that.
     pub fn change_forks(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         change: ForkChange,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.change_forks(change))
     }
 
     /// `POST /params`: signs a record with new parameters.
     pub fn set_params(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: ParamsRequest,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.set_params(request))
     }
 
     /// `DELETE /params`: signs a record that withdraws the record that waits for a block, or else
     /// cancels the scheduled change.
-    pub fn cancel_params(&mut self, at: Moment) -> InputOutcome<Result<PlanResponse, CallError>> {
+    pub fn cancel_params(
+        &mut self,
+        at: ClockReadings,
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.cancel_params())
     }
 
     /// `POST /owners`: signs a record that changes the owners, once they approve it.
     pub fn change_owners(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         change: OwnerChange,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.change_owners(change))
     }
 
     /// `POST /endorsements`.
     pub fn endorse(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         request: EndorsementRequest,
     ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
@@ -72,9 +75,9 @@ impl GovernanceInputs<'_> {
     /// Lets `sign` propose a record, unless this registry must not act.
     fn propose_with(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         sign: impl FnOnce(&mut GovernanceProposalHandler<'_>) -> Result<ClusterEvent, CallRefusal>,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             if !core.may_act(at.now) {
                 return Err(CallRefusal::ValidatorsChange.into());

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     BlockRanges, NodeId,
-    registry_api::{HistoryOffer, HistoryOfferResponse, Notice},
+    registry_api::{Notice, OldBlocksOffer, OldBlocksOfferResponse},
 };
 
 use super::Core;
@@ -11,7 +11,7 @@ use crate::{
     features::history::restoration,
     types::{
         call::CallError,
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
     },
 };
 
@@ -49,16 +49,16 @@ impl HistoryInputs<'_> {
     pub fn offer(
         &mut self,
         now: Now,
-        offer: HistoryOffer,
+        offer: OldBlocksOffer,
         is_managed: bool,
-    ) -> Option<HistoryOfferResponse> {
+    ) -> Option<OldBlocksOfferResponse> {
         restoration::offer(&mut self.core.cluster, offer, is_managed, now)
     }
 
     /// `POST /history/loss`.
     pub fn accept_loss(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         blocks: &BlockRanges,
     ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {

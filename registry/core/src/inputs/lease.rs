@@ -8,7 +8,7 @@ use crate::{
     kernel::observe::fences,
     types::{
         call::CallError,
-        effect::{Effect, InputOutcome, Moment},
+        effect::{ClockReadings, Effect, InputOutcome},
     },
 };
 
@@ -27,7 +27,7 @@ impl LeaseInputs<'_> {
     /// lease.
     pub fn hold(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         until: Now,
         named: Option<Ballot>,
     ) -> InputOutcome<Result<Option<Ballot>, CallError>> {

@@ -13,7 +13,7 @@ use crate::{
     Now,
     kernel::handlers::halts,
     types::{
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
         replicas::ControlPlane,
     },
     views::{overview::StatusAssembler, warnings::WarningSources},
@@ -31,7 +31,7 @@ impl MonitoringInputs<'_> {
     /// store, newest first.
     pub fn status(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         decisions: Vec<Event>,
         steps: Vec<Event>,
     ) -> InputOutcome<StatusResponse> {
@@ -69,7 +69,7 @@ impl MonitoringInputs<'_> {
     }
 }
 
-fn warning_sources(core: &Core, at: Moment) -> WarningSources<'_> {
+fn warning_sources(core: &Core, at: ClockReadings) -> WarningSources<'_> {
     WarningSources {
         cluster: &core.cluster,
         recovery: &core.recovery,

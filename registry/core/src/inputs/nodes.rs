@@ -3,8 +3,8 @@
 use axolotl_common::{
     NodeId,
     registry_api::{
-        ConsensusFailure, ControlAnswer, FrontierRequest, FrontierResponse, HealthResponse,
-        Heartbeat, Notice, PlanResponse, RegisterRequest, RegisterResponse, SignedDirective,
+        AcceptedChangeResponse, ConsensusFailure, ControlAnswer, FrontierRequest, FrontierResponse,
+        HealthResponse, Heartbeat, Notice, RegisterRequest, RegisterResponse, SignedDirective,
     },
     tokens::TokenId,
 };
@@ -19,7 +19,7 @@ use crate::{
     },
     types::{
         call::{CallError, VerifiedCaller},
-        effect::{InputOutcome, Moment},
+        effect::{ClockReadings, InputOutcome},
         node::DepartureKind,
         refusal::CallRefusal,
     },
@@ -35,7 +35,7 @@ impl NodeInputs<'_> {
     /// `POST /register`. `token` names the token that the signer has proven to have.
     pub fn register(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: VerifiedCaller,
         token: Option<&TokenId>,
         request: &RegisterRequest,
@@ -51,7 +51,7 @@ impl NodeInputs<'_> {
     /// `POST /health`.
     pub fn heartbeat(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: VerifiedCaller,
         beat: Heartbeat,
     ) -> InputOutcome<Result<HealthResponse, CallError>> {
@@ -65,12 +65,12 @@ impl NodeInputs<'_> {
             let mut health = answer?;
             core.monitor.heard(&core.cluster.kernel, &signed.key, at);
 
-            health.history_offers = restoration::heard(&mut core.cluster, &signed.key, out);
+            health.old_block_offers = restoration::heard(&mut core.cluster, &signed.key, out);
             history::review(
                 &mut core.cluster.kernel,
                 &core.recovery,
                 &signed.key,
-                &health.history_offers,
+                &health.old_block_offers,
                 out,
             );
             Ok(health)
@@ -81,7 +81,7 @@ impl NodeInputs<'_> {
     /// signed it.
     pub fn poll_health(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: Option<VerifiedCaller>,
         label: &NodeId,
     ) -> InputOutcome<Result<HealthResponse, CallError>> {
@@ -108,7 +108,7 @@ impl NodeInputs<'_> {
     /// operator reports the failure.
     pub fn report_consensus_failure(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
     ) -> InputOutcome<Result<Notice, CallError>> {
@@ -121,10 +121,10 @@ impl NodeInputs<'_> {
     /// kept.
     pub fn leave(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: VerifiedCaller,
         label: &NodeId,
-    ) -> InputOutcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let nodes = &mut core.cluster.kernel.nodes;
             nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
@@ -139,7 +139,7 @@ impl NodeInputs<'_> {
     /// directive that the node accepted.
     pub fn open_control_stream(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: VerifiedCaller,
         after: u64,
     ) -> InputOutcome<Result<ControlStream, CallError>> {
@@ -154,7 +154,7 @@ impl NodeInputs<'_> {
     /// this one.
     pub fn poll_directives(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         stream: &ControlStream,
         sent: SentDirectives,
     ) -> InputOutcome<Option<(Vec<SignedDirective>, SentDirectives)>> {
@@ -164,7 +164,11 @@ impl NodeInputs<'_> {
     }
 
     /// Records that a control stream was closed.
-    pub fn close_control_stream(&mut self, at: Moment, stream: &ControlStream) -> InputOutcome<()> {
+    pub fn close_control_stream(
+        &mut self,
+        at: ClockReadings,
+        stream: &ControlStream,
+    ) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.streams(out).close(stream))
     }
@@ -172,7 +176,7 @@ impl NodeInputs<'_> {
     /// `POST /control/answers`.
     pub fn answer_directive(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         signed: VerifiedCaller,
         answer: ControlAnswer,
     ) -> InputOutcome<Result<(), CallError>> {

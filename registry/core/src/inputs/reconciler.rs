@@ -16,7 +16,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{EffectCollector, InputOutcome, Moment},
+        effect::{ClockReadings, EffectCollector, InputOutcome},
         instance::RuntimeCommand,
         plan::{Plan, PlanAction, SeatChange},
     },
@@ -30,7 +30,7 @@ pub struct ReconcilerInputs<'a> {
 
 impl ReconcilerInputs<'_> {
     /// Returns the current plan. Each new reason for waiting becomes one event.
-    pub fn plan(&mut self, at: Moment) -> InputOutcome<Plan> {
+    pub fn plan(&mut self, at: ClockReadings) -> InputOutcome<Plan> {
         self.core.turn(at, |core, out| {
             let is_starting = core.cluster.kernel.fleet.was_shut_down();
             core.cluster.kernel.fleet.note_startup(is_starting, out);
@@ -38,7 +38,10 @@ impl ReconcilerInputs<'_> {
 
             let plan = core.current_plan(at.now);
             if !plan.proposes_record() {
-                core.cluster.kernel.disruption.clear_waiting_members();
+                core.cluster
+                    .kernel
+                    .disruption_budget_tracker
+                    .clear_waiting_members();
             }
 
             let previous = std::mem::replace(&mut core.waiting, plan.wait_reasons.clone());
@@ -55,7 +58,7 @@ impl ReconcilerInputs<'_> {
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
     pub fn start_action(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         action: PlanAction,
     ) -> InputOutcome<Option<RuntimeCommand>> {
         self.core.turn(at, |core, out| match action {
@@ -97,14 +100,14 @@ impl ReconcilerInputs<'_> {
     }
 
     /// Takes the steps of a recovery that are due.
-    pub fn advance_recovery(&mut self, at: Moment) -> InputOutcome<()> {
+    pub fn advance_recovery(&mut self, at: ClockReadings) -> InputOutcome<()> {
         self.core.turn(at, |core, out| core.healing(out).recover())
     }
 
     /// Signs an epoch record with these members, unless a record is pending.
     pub fn propose_members(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         members: Vec<Member>,
         why: SeatChange,
     ) -> InputOutcome<()> {

@@ -18,7 +18,7 @@ use crate::{
         call::CallError,
         cluster_event::ClusterEvent,
         disks::{DiskEvent, VolumeToExpand},
-        effect::{Effect, InputOutcome, Moment},
+        effect::{ClockReadings, Effect, InputOutcome},
         instance::{
             CrashCause, Instance, InstanceExit, ListedInstance, RuntimeCapabilities, RuntimeChange,
         },
@@ -35,20 +35,20 @@ impl RuntimeInputs<'_> {
     /// Records what the runtime can do. The runtime need not have answered a call yet.
     pub fn set_capabilities(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         runtime: RuntimeCapabilities,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
             if runtime.starts_nodes {
                 core.cluster.kernel.fleet.enable_runtime();
-                core.sightings.makes_genesis_nodes = runtime.makes_genesis_nodes;
+                core.sightings.runtime_creates_genesis_nodes = runtime.creates_genesis_nodes;
             }
         })
     }
 
     /// Records the fault of the runtime, or that there is none. Only a change of its code is an
     /// event.
-    pub fn set_fault(&mut self, at: Moment, fault: Option<Notice>) -> InputOutcome<()> {
+    pub fn set_fault(&mut self, at: ClockReadings, fault: Option<Notice>) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let code = fault.as_ref().map(|fault| &fault.code);
             let previous_code = core.runtime_fault.as_ref().map(|fault| &fault.code);
@@ -64,14 +64,22 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records why the runtime could not start a new node now, or that it could.
-    pub fn preflight_checked(&mut self, at: Moment, fault: Option<Notice>) -> InputOutcome<()> {
+    pub fn preflight_checked(
+        &mut self,
+        at: ClockReadings,
+        fault: Option<Notice>,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
             core.cluster.kernel.fleet.note_preflight(fault, at.now);
         })
     }
 
     /// Follows the release in the settings of a runtime whose deployment declares one.
-    pub fn declare_release(&mut self, at: Moment, declared: ReleaseSetting) -> InputOutcome<()> {
+    pub fn declare_release(
+        &mut self,
+        at: ClockReadings,
+        declared: ReleaseSetting,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             setting::follow(&mut core.upgrader(out), declared);
         })
@@ -90,7 +98,7 @@ impl RuntimeInputs<'_> {
     /// shows it too.
     pub fn observe_instances(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         found: Vec<ListedInstance>,
         missed: bool,
     ) -> InputOutcome<Result<Vec<Instance>, CallError>> {
@@ -108,7 +116,11 @@ impl RuntimeInputs<'_> {
     }
 
     /// Handles the change of one instance.
-    pub fn instance_changed(&mut self, at: Moment, change: RuntimeChange) -> InputOutcome<()> {
+    pub fn instance_changed(
+        &mut self,
+        at: ClockReadings,
+        change: RuntimeChange,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let since = core.sightings.running_since(at.now);
             core.instances(out).on_runtime_change(change, since);
@@ -116,7 +128,7 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records that the runtime completed [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
-    pub fn spawned(&mut self, at: Moment, instance: Instance) -> InputOutcome<()> {
+    pub fn spawned(&mut self, at: ClockReadings, instance: Instance) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.fleet.note_spawned(instance, out);
         })
@@ -124,7 +136,12 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime could not start a node. The start is retried with a growing
     /// back-off.
-    pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> InputOutcome<()> {
+    pub fn spawn_failed(
+        &mut self,
+        at: ClockReadings,
+        label: &NodeId,
+        fault: Notice,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let crash = CrashCause::StartFailed { fault };
             core.instances(out)
@@ -134,7 +151,12 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime completed [`Command::Remove`](crate::instance::RuntimeCommand::Remove).
     /// `has_data` says whether data of the node is left.
-    pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> InputOutcome<()> {
+    pub fn removed(
+        &mut self,
+        at: ClockReadings,
+        label: &NodeId,
+        has_data: bool,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             if has_data {
                 expiry::keep(&mut core.cluster, label, out);
@@ -145,21 +167,21 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime completed
     /// [`Command::DestroyKey`](crate::instance::RuntimeCommand::DestroyKey).
-    pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
+    pub fn key_destroyed(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.retention.key_destroyed(label, out);
         })
     }
 
     /// Records that the runtime completed [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
-    pub fn erased(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
+    pub fn erased(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.erased(label, out))
     }
 
     /// Records that the runtime could not destroy a node's key or erase its data. The command is
     /// retried later.
-    pub fn disposal_failed(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
+    pub fn disposal_failed(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.postpone(label, out))
     }
@@ -175,7 +197,12 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records that the runtime accepted a request to expand a node's volume to `bytes`.
-    pub fn volume_expanding(&mut self, at: Moment, node: NodeId, bytes: u64) -> InputOutcome<()> {
+    pub fn volume_expanding(
+        &mut self,
+        at: ClockReadings,
+        node: NodeId,
+        bytes: u64,
+    ) -> InputOutcome<()> {
         let event = DiskEvent::VolumeExpanding {
             node,
             requested_size_mib: bytes >> 20,
@@ -200,11 +227,16 @@ impl RuntimeInputs<'_> {
     /// waits until the budget that it needs is applied.
     pub fn disruption_budget_applied(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         budget: DisruptionBudget,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            if core.cluster.kernel.disruption.on_budget_applied(budget) {
+            if core
+                .cluster
+                .kernel
+                .disruption_budget_tracker
+                .on_budget_applied(budget)
+            {
                 out.push(Effect::Replan);
             }
         })

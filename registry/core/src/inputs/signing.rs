@@ -9,7 +9,7 @@ use super::Core;
 use crate::{
     Now,
     kernel::signatures,
-    types::effect::{InputOutcome, Moment},
+    types::effect::{ClockReadings, InputOutcome},
 };
 
 /// The exchange with an external signer. [`Core::signing`] returns this handle.
@@ -34,7 +34,7 @@ impl SigningInputs<'_> {
     /// Adds the signature of the record with this number. The record is then sent to the nodes.
     pub fn add_signature(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         number: Epoch,
         signature: Signature,
     ) -> InputOutcome<()> {
@@ -57,7 +57,7 @@ impl SigningInputs<'_> {
     /// Returns the chain id that notices to a process are signed with.
     pub fn chain_id(&self) -> u64 {
         let chain = self.core.cluster.kernel.membership.chain();
-        chain.map_or(0, |chain| chain.document.chain().id.0)
+        chain.map_or(0, |chain| chain.genesis_document.chain().id.0)
     }
 
     /// Returns the size of the longest message that healing may need signed; `None` if every

@@ -77,7 +77,7 @@ impl Disk {
 pub(crate) struct Life<'a> {
     disk: &'a mut Disk,
     pub(crate) core: Core,
-    pub(crate) at: Moment,
+    pub(crate) at: ClockReadings,
 }
 
 impl<'a> Life<'a> {
@@ -86,7 +86,7 @@ impl<'a> Life<'a> {
     }
 
     fn start_with(disk: &'a mut Disk, number: u8, settings: CoreSettings) -> Option<Self> {
-        let at = Moment {
+        let at = ClockReadings {
             now: Now::ZERO,
             wall_ms: 1_000_000 * u64::from(number),
         };
@@ -96,7 +96,10 @@ impl<'a> Life<'a> {
         Some(Self { disk, core, at })
     }
 
-    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>) -> Option<T> {
+    fn input<T>(
+        &mut self,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
+    ) -> Option<T> {
         self.at.now += Duration::from_millis(10);
         self.at.wall_ms += 10;
         let outcome = input(&mut self.core, self.at);
@@ -107,7 +110,7 @@ impl<'a> Life<'a> {
     pub(crate) fn reconcile(&mut self, machine: &mut Vec<ListedInstance>) -> Option<()> {
         let runtime = RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         };
         self.input(|core, at| core.runtime().set_capabilities(at, runtime))?;
         let found = machine.clone();
@@ -127,15 +130,15 @@ impl<'a> Life<'a> {
                 let instance = Instance {
                     node: spec.node,
                     spawn_attempt: spec.spawn_attempt,
-                    info: RuntimeInfo::Process { pid: 1 },
+                    runtime_info: RuntimeInfo::Process { pid: 1 },
                     runtime_handle: format!("{}/{}", spec.node_number, spec.spawn_attempt),
                     public_rpc_url: None,
                     machine: None,
                 };
                 machine.push(ListedInstance {
                     instance: instance.clone(),
-                    origin: InstanceOrigin::Registry,
-                    ended: None,
+                    created_by: InstanceOrigin::Registry,
+                    exit: None,
                 });
                 self.input(|core, at| core.runtime().spawned(at, instance))?;
             }
@@ -154,19 +157,19 @@ impl<'a> Life<'a> {
         let token = TokenId::Instance(NodeId::numbered(i.into()));
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(i.into())),
-            wants_first_seat: i == 1,
+            wants_first_genesis_seat: i == 1,
             role: Role::Validator,
             volume_id: VolumeId([i; 16]),
             incarnation: 1,
-            process: ProcessId([i; 16]),
+            process_id: ProcessId([i; 16]),
             genesis_hash: None,
             epoch: None,
-            addresses: vec![format!("/dns4/node{i}/tcp/50051")],
+            p2p_addresses: vec![format!("/dns4/node{i}/tcp/50051")],
             http_url: format!("http://node{i}:8080"),
             rpc_url: format!("http://node{i}:8545"),
-            version: String::new(),
+            software_version: String::new(),
             zone: None,
-            versions,
+            supported_versions: versions,
         };
         let answer =
             self.input(|core, at| core.nodes().register(at, signed, Some(&token), &request))?;
@@ -220,7 +223,12 @@ fn a_restarted_registry_completes_setup_after_a_crash_at_any_store_write() {
         assert_eq!(machine.len(), usize::from(NODES), "write {left}: a double");
         let stored = &disk.stored;
         assert_eq!((stored.epoch_records.len(), stored.nodes.len()), (1, 4));
-        assert!(stored.managed.values().all(|node| node.instance.is_some()));
+        assert!(
+            stored
+                .managed_nodes
+                .values()
+                .all(|node| node.instance.is_some())
+        );
         if is_whole {
             assert!(left > 15, "{left} writes were enough");
             return;
@@ -230,7 +238,7 @@ fn a_restarted_registry_completes_setup_after_a_crash_at_any_store_write() {
 
 /// Returns the numbers of the nodes that run.
 fn running(machine: &[ListedInstance]) -> Vec<u64> {
-    let running = machine.iter().filter(|found| found.ended.is_none());
+    let running = machine.iter().filter(|found| found.exit.is_none());
     running
         .filter_map(|found| found.instance.node.number())
         .collect()
@@ -257,12 +265,16 @@ fn until_enough_validators_register_only_nodes_with_existing_data_are_started() 
     life.at.now += Duration::from_secs(3_600);
     life.reconcile(&mut elsewhere).unwrap();
     assert!(elsewhere.is_empty(), "{elsewhere:?}");
-    assert_eq!(copy.stored.managed.len(), usize::from(NODES), "planned");
+    assert_eq!(
+        copy.stored.managed_nodes.len(),
+        usize::from(NODES),
+        "planned"
+    );
 
     // At home, where the data of two nodes is lost.
     machine.truncate(2);
     for found in &mut machine {
-        found.ended = Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown));
+        found.exit = Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown));
     }
     let mut life = Life::start(&mut disk, 2).unwrap();
     life.reconcile(&mut machine).unwrap();
@@ -334,7 +346,10 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
     }
     let managed = &life.core.state().fleet.managed()[&node];
     assert!(!managed.is_running());
-    assert_eq!(managed.record.stopped, None, "taken for a stop by hand");
+    assert_eq!(
+        managed.record.deliberate_stop, None,
+        "taken for a stop by hand"
+    );
 }
 
 #[test]
@@ -356,7 +371,10 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
         Err(StoreWriteRefusal::WrittenOnce("records"))
     );
     let start = before.registry_starts.keys().next().copied().unwrap();
-    let ballot = axolotl_common::recovery::Ballot { start, attempt: 1 };
+    let ballot = axolotl_common::recovery::Ballot {
+        registry_start: start,
+        attempt: 1,
+    };
     let stale = StoreWrite::RecoveryRecord {
         ballot,
         signed,
@@ -387,7 +405,10 @@ fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
         }
         life.register_with(NODES, last).unwrap();
         let chain = life.core.state().membership.chain().unwrap();
-        assert_eq!(chain.document.axolotl().compact_storage, is_compact);
+        assert_eq!(
+            chain.genesis_document.axolotl().uses_compact_storage,
+            is_compact
+        );
     }
 }
 

@@ -3,8 +3,8 @@
 use axolotl_common::{
     Hash, NodeId, PublicKey,
     registry_api::{
-        ArchiveProgressResponse, BackupSource, DiscoverResponse, Event, IncidentsResponse,
-        KnownArchive, MembershipResponse, Notice, SampleTimeRange, TimeSeriesResponse,
+        ArchiverReportResponse, BackupArchiveIdentity, BackupSource, DiscoverResponse, Event,
+        IncidentsResponse, MembershipResponse, Notice, SampleTimeRange, TimeSeriesResponse,
         TokensResponse,
     },
 };
@@ -21,7 +21,7 @@ use crate::{
         discovery, frontier, handlers::healing, membership::disruption::DisruptionBudget,
         observe::budget, planner::permits::Inhibitor,
     },
-    types::effect::Moment,
+    types::effect::ClockReadings,
 };
 
 /// The read-only views of the state. [`Core::views`] returns this handle.
@@ -47,7 +47,7 @@ impl<'a> CoreViews<'a> {
     /// Returns the genesis document, once formed.
     pub fn genesis(&self) -> Option<&'a serde_json::Value> {
         let chain = self.core.cluster.kernel.membership.chain()?;
-        Some(chain.document.value())
+        Some(chain.genesis_document.value())
     }
 
     /// `GET /tokens`.
@@ -63,7 +63,7 @@ impl<'a> CoreViews<'a> {
     /// `GET /samples`.
     pub fn samples(
         &self,
-        at: Moment,
+        at: ClockReadings,
         range: SampleTimeRange,
         nodes: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
@@ -97,13 +97,13 @@ impl<'a> CoreViews<'a> {
     }
 
     /// `GET /backup/archives`.
-    pub fn archives(&self) -> Vec<KnownArchive> {
+    pub fn archives(&self) -> Vec<BackupArchiveIdentity> {
         self.core.cluster.backups.archives().to_vec()
     }
 
     /// Returns the answer to `POST /backup/progress`.
-    pub fn archive_receipt(&self, revision: Hash) -> ArchiveProgressResponse {
-        ArchiveProgressResponse {
+    pub fn archive_receipt(&self, revision: Hash) -> ArchiverReportResponse {
+        ArchiverReportResponse {
             registry_backup_revision: revision,
             is_site_behind_archive: frontier::unreached_archive(&self.core.cluster.kernel)
                 .is_some(),

@@ -52,7 +52,7 @@ fn is_awaited(state: &KernelState, node: &Node) -> bool {
 
     // Any other node may be needed for a seat, unless it is an observer or the registry already has
     // enough other candidates.
-    !record.observer && !state.fleet.surplus().contains_key(&record.label)
+    !record.is_observer && !state.fleet.surplus().contains_key(&record.label)
 }
 
 /// Returns the time within which the next heartbeat is expected, or 0 for the node's own interval.
@@ -96,29 +96,31 @@ pub(crate) fn health(
     let certificate = state.highest_certificate().filter(|certificate| {
         let is_behind = head.is_some_and(|head| Frontier::from(*certificate).is_beyond(&head));
         state.membership.has_named(key)
-            && (is_behind || state.certificates.contradiction(key).is_some())
+            && (is_behind || state.epoch_certificates.contradiction(key).is_some())
     });
 
     // Only a trusted node (one that has a seat or may get one) is asked for certificates, and
     // learns which nodes are joining.
     let (wanted_ends, joining) = match head {
         Some(head) if state.is_trusted(&node.record) => (
-            state.certificates.ends_to_request_from(key, head.epoch),
+            state
+                .epoch_certificates
+                .ends_to_request_from(key, head.epoch),
             joining_keys(state, now),
         ),
         _ => (Vec::new(), Vec::new()),
     };
 
     Some(HealthResponse {
-        proofs: head
+        frontier_proofs: head
             .map(|head| frontier::proofs_for(state, key, head.epoch))
             .unwrap_or_default(),
-        must_keep_holding_votes: head
+        is_still_ordered_not_to_vote: head
             .is_some_and(|head| frontier::keeps_holding(state, head.epoch)),
         epochs_lacking_end_certificate: wanted_ends,
-        history_offers: Vec::new(),
-        joining_nodes: joining,
-        certificate: certificate.cloned().map(Box::new),
+        old_block_offers: Vec::new(),
+        state_sync_priority_nodes: joining,
+        highest_certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted_as_heartbeat: counted,
         state: verdict.state,
@@ -155,7 +157,7 @@ fn joining_keys(state: &KernelState, now: Now) -> Vec<PublicKey> {
 /// Returns host and port of a node's first libp2p address, or an empty host and 0 if it has none.
 pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {
     record
-        .addresses
+        .p2p_addresses
         .first()
         .and_then(|address| parse_address(address))
         .unwrap_or_default()
@@ -190,7 +192,10 @@ pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
     DiscoverResponse {
         count: nodes.len(),
         nodes,
-        genesis_hash: state.membership.chain().map(|chain| chain.document.hash()),
+        genesis_hash: state
+            .membership
+            .chain()
+            .map(|chain| chain.genesis_document.hash()),
     }
 }
 
@@ -204,7 +209,7 @@ fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
         port,
         multiaddrs: dialable_addresses(state, &node.record),
         role: state.role(&node.record),
-        is_leader: state.conduct.leader() == Some(&node.record.label),
+        is_leader: state.validator_conduct.leader() == Some(&node.record.label),
         height: heartbeat.map(|(_, beat)| beat.height).unwrap_or_default(),
     }
 }
@@ -213,7 +218,7 @@ fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
 pub(crate) fn tokens_response(state: &KernelState) -> TokensResponse {
     let status_of = |token: &ValidatorToken| TokenStatus {
         id: token.id.clone(),
-        key: token.key,
+        bound_node_key: token.bound_node_key,
         expires: rfc3339(token.expires_ms),
         used_by: token
             .used_by
@@ -233,8 +238,8 @@ pub(crate) fn membership(
 ) -> MembershipResponse {
     let chain = state.membership.chain();
     MembershipResponse {
-        chain_id: chain.map(|chain| chain.document.chain().id.0),
-        genesis_hash: chain.map(|chain| chain.document.hash()),
+        chain_id: chain.map(|chain| chain.genesis_document.chain().id.0),
+        genesis_hash: chain.map(|chain| chain.genesis_document.hash()),
         authority_key,
         epoch: chain.map(|chain| chain.validators.epoch()),
         quorum: chain
@@ -288,7 +293,7 @@ pub(crate) fn barred_keys(state: &KernelState) -> Vec<PublicKey> {
 /// A node that is neither managed nor allowed to validate gets none, and must dial the others
 /// itself. Its registration may name any host and port, and every node would connect to that.
 fn dialable_addresses(state: &KernelState, record: &NodeRecord) -> Vec<String> {
-    if record.instance.is_some() || state.may_validate(record) {
+    if record.instance_label.is_some() || state.may_validate(record) {
         record.multiaddrs()
     } else {
         Vec::new()

@@ -8,7 +8,7 @@
 //!   and etcd commits it only if they hold.
 //! - **The store is the newest.** The registry's *lease*, which names the newest ballot, normally
 //!   proves that. But this lease is in etcd too, so a restored snapshot of etcd would vouch for
-//!   itself. Each replica therefore keeps a [`StoreWitness`] outside etcd: its own record of what it
+//!   itself. Each replica therefore keeps a [`StoreRollbackWitness`] outside etcd: its own record of what it
 //!   last saw there. The active replica writes to the store every [`WRITE_INTERVAL`].
 //!
 //! A witness cannot detect a snapshot that ends exactly where its own knowledge ends.
@@ -95,7 +95,8 @@ pub struct StorePosition {
     pub created_ms: u64,
     /// Revision of the store's last write. Unlike etcd's own revision, it is raised neither by
     /// other clients nor by `--bump-revision`.
-    pub last_write: Revision,
+    #[serde(rename = "last_write")]
+    pub last_write_revision: Revision,
     /// Whether the store has a genesis.
     pub has_chain: bool,
 }
@@ -129,20 +130,20 @@ pub enum StoreRollback {
 
 /// What one replica has seen of the store. It is durable before the replica acts on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct StoreWitness {
+pub struct StoreRollbackWitness {
     /// The newest position of the store that this replica has seen.
     #[serde(rename = "highest")]
     newest_seen_position: Option<StorePosition>,
     /// When the request that found this position was sent, in milliseconds since 1970.
     #[serde(rename = "asked_ms")]
-    position_requested_ms: u64,
+    position_requested_unix_ms: u64,
     /// Whether this replica watched the store being written, and has missed nothing since. That
     /// proves the store to be live: a snapshot can contain a leader key, but nothing writes to it.
     #[serde(rename = "saw_write")]
-    saw_live_write: bool,
+    has_watched_store_being_written: bool,
 }
 
-impl StoreWitness {
+impl StoreRollbackWitness {
     /// Records the position of the store that a request to etcd has found.
     ///
     /// `request_ms` spans from before the request to after its response. It must come from the wall
@@ -162,23 +163,25 @@ impl StoreWitness {
             }
 
             let read_gap =
-                Duration::from_millis(request_ms.end.abs_diff(self.position_requested_ms));
-            let new_revisions = found.last_write.saturating_sub(previous.last_write);
+                Duration::from_millis(request_ms.end.abs_diff(self.position_requested_unix_ms));
+            let new_revisions = found
+                .last_write_revision
+                .saturating_sub(previous.last_write_revision);
             let is_same_store = found.created_ms == previous.created_ms;
-            self.saw_live_write = if !is_same_store {
+            self.has_watched_store_being_written = if !is_same_store {
                 false
             } else if read_gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
-                self.saw_live_write || new_revisions > 0
+                self.has_watched_store_being_written || new_revisions > 0
             } else {
                 // After a long gap between reads, a higher revision does not prove that the store
                 // is live: it may be a restored snapshot that was taken during the gap. So keep the
                 // earlier finding only if this replica has missed almost no write.
-                self.saw_live_write && new_revisions <= MAX_MISSED_REVISIONS
+                self.has_watched_store_being_written && new_revisions <= MAX_MISSED_REVISIONS
             };
         }
 
         self.newest_seen_position = Some(found);
-        self.position_requested_ms = request_ms.start;
+        self.position_requested_unix_ms = request_ms.start;
         Ok(())
     }
 
@@ -187,20 +190,20 @@ impl StoreWitness {
     /// Otherwise it cannot tell the store from a restored snapshot, and its first write must delete
     /// the lease. A quorum of validators then has to accept the replica before it may recover.
     pub fn trusts_lease(&self) -> bool {
-        self.saw_live_write || mutant!(UnwitnessedLeaseTrusted)
+        self.has_watched_store_being_written || mutant!(UnwitnessedLeaseTrusted)
     }
 
     /// Returns the write that must accompany the deletion of an untrusted lease while a recovery is
     /// open. The write marks the store as restored, so that only a takeover can continue the
     /// recovery: if the store is a snapshot, that recovery may have signed its record since.
     pub fn suspend_recovery(&self, ballots: &RecoveryBallotState) -> Option<StoreWrite> {
-        let is_recovery_open = ballots.intent.is_some();
+        let is_recovery_open = ballots.current_attempt.is_some();
         if !is_recovery_open || self.trusts_lease() || mutant!(UnwitnessedRecoveryResumed) {
             return None;
         }
 
         Some(StoreWrite::BallotState(RecoveryBallotState {
-            provenance: StoreProvenance::Restored,
+            store_provenance: StoreProvenance::Restored,
             ..ballots.clone()
         }))
     }
@@ -232,7 +235,7 @@ pub fn fence_lost_writes(
     }
 
     Some(StoreWrite::BallotState(RecoveryBallotState {
-        provenance: StoreProvenance::Restored,
+        store_provenance: StoreProvenance::Restored,
         store_rollback_detected: true,
         ..ballots.clone()
     }))
@@ -258,10 +261,10 @@ fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<()
             current_cluster_id: found.etcd_cluster_id,
         });
     }
-    if found.last_write < previous.last_write {
+    if found.last_write_revision < previous.last_write_revision {
         return Err(StoreRollback::RevisionFell {
-            previous_revision: previous.last_write,
-            current_revision: found.last_write,
+            previous_revision: previous.last_write_revision,
+            current_revision: found.last_write_revision,
         });
     }
     Ok(())

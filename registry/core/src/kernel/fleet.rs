@@ -60,9 +60,9 @@ pub const NEXT_START_GRACE: Duration = Duration::from_secs(20);
 /// The managed nodes, and the timers that concern all of them.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    managed: BTreeMap<NodeId, ManagedNode>,
+    managed_nodes: BTreeMap<NodeId, ManagedNode>,
     /// Highest node number that is reserved, so that it is never assigned again.
-    highest_reserved_number: u64,
+    highest_reserved_node_number: u64,
     /// Whether the registry has a runtime that starts and stops nodes.
     runtime_starts_nodes: bool,
     is_shut_down: bool,
@@ -70,18 +70,18 @@ pub struct Fleet {
     /// back.
     is_shutdown_stored: bool,
     /// End of the grace period. It only ever moves forward.
-    grace_period_until: Option<Now>,
+    no_validator_replacement_until: Option<Now>,
     /// End of [`NEXT_START_GRACE`], which is cancelled once the last stopped validator is started.
-    next_start_grace_until: Option<Now>,
+    awaits_next_manual_start_until: Option<Now>,
     /// Length of the grace period after a deliberate stop.
-    stop_grace: Duration,
+    replacement_delay_after_stop: Duration,
     last_stop_at: Option<Now>,
     /// The candidates that are not needed, and since when.
     surplus_since: BTreeMap<NodeId, Now>,
     /// Delays the next new node after added nodes have run without ever joining.
     spawn_backoff: RestartBackoff,
     /// Why the runtime's own check says that it cannot start a new node.
-    preflight_fault: Option<Notice>,
+    runtime_preflight_fault: Option<Notice>,
     /// Nodes whose data the runtime holds, and that this store did not create.
     nodes_with_orphaned_data: Option<Vec<NodeId>>,
 }
@@ -90,10 +90,10 @@ impl Fleet {
     /// Returns the fleet of a process that starts on this store.
     pub(crate) fn restored(stored: &StoreContents, rules: &ClusterRules) -> Self {
         let mut managed = BTreeMap::new();
-        for (label, stored_record) in &stored.managed {
+        for (label, stored_record) in &stored.managed_nodes {
             let mut record = stored_record.clone();
             if mutant!(RemovalRevoked) {
-                record.removing = None;
+                record.removal_reason = None;
             }
             managed.insert(label.clone(), ManagedNode::new(record));
         }
@@ -104,17 +104,17 @@ impl Fleet {
             STOP_GRACE_WITH_SPARES
         };
         Self {
-            managed,
-            highest_reserved_number: stored.highest_node_number,
+            managed_nodes: managed,
+            highest_reserved_node_number: stored.highest_node_number,
             is_shutdown_stored: stored.is_shut_down,
-            stop_grace,
+            replacement_delay_after_stop: stop_grace,
             ..Self::default()
         }
     }
 
     /// Returns the managed nodes by label.
     pub fn managed(&self) -> &BTreeMap<NodeId, ManagedNode> {
-        &self.managed
+        &self.managed_nodes
     }
 
     /// Returns the managed node that runs a registered node, if there is one.
@@ -122,24 +122,24 @@ impl Fleet {
         if record.superseded_by.is_some() {
             return None;
         }
-        self.managed.get(record.instance.as_ref()?)
+        self.managed_nodes.get(record.instance_label.as_ref()?)
     }
 
     /// Returns the managed node `label` if its current instance has this token. Callers use this to
     /// ignore reports about older instances.
     pub(crate) fn managed_with_token(&self, label: &NodeId, token: &str) -> Option<&ManagedNode> {
-        let managed = self.managed.get(label)?;
+        let managed = self.managed_nodes.get(label)?;
         (managed.record.instance.as_ref()?.runtime_handle == token).then_some(managed)
     }
 
     /// Returns whether a listed instance is older than the one on record. Such an instance appears
     /// when an earlier registry process was paused, and its call to start a node arrives late.
     pub(crate) fn is_stale(&self, listed: &ListedInstance) -> bool {
-        if listed.origin != InstanceOrigin::Registry || mutant!(StaleInstanceAdopted) {
+        if listed.created_by != InstanceOrigin::Registry || mutant!(StaleInstanceAdopted) {
             return false;
         }
 
-        self.managed
+        self.managed_nodes
             .get(&listed.instance.node)
             .and_then(|managed| managed.record.instance.as_ref())
             .is_some_and(|recorded| {
@@ -150,7 +150,7 @@ impl Fleet {
 
     /// Returns the highest reserved node number, which covers nodes that are no longer on record.
     pub(crate) fn highest_reserved_number(&self) -> u64 {
-        self.highest_reserved_number
+        self.highest_reserved_node_number
     }
 
     /// Returns whether the registry has a runtime that starts and stops nodes.
@@ -172,15 +172,15 @@ impl Fleet {
     /// nodes, and no validator is replaced.
     pub(crate) fn grace_period_until(&self) -> Option<Now> {
         let last_signal_at = self
-            .managed
+            .managed_nodes
             .values()
             .filter_map(ManagedNode::signalled_at)
             .max();
         let exits_expected_until = last_signal_at.map(|at| at + EXIT_TIMEOUT);
 
-        self.grace_period_until
+        self.no_validator_replacement_until
             .max(exits_expected_until)
-            .max(self.next_start_grace_until)
+            .max(self.awaits_next_manual_start_until)
     }
 
     /// Returns the candidates that are not needed, and since when.
@@ -195,19 +195,21 @@ impl Fleet {
 
     /// Makes the grace period last for at least `duration` from now.
     pub fn extend_grace_period(&mut self, now: Now, duration: Duration) {
-        self.grace_period_until = self.grace_period_until.max(Some(now + duration));
+        self.no_validator_replacement_until = self
+            .no_validator_replacement_until
+            .max(Some(now + duration));
     }
 
     /// Notes that an operator started a stopped validator, and whether others are left to start.
     pub(crate) fn note_start(&mut self, now: Now, are_others_stopped: bool) {
         self.extend_grace_period(now, START_GRACE);
-        self.next_start_grace_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
+        self.awaits_next_manual_start_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
     }
 
     /// Notes that an operator stopped or removed a node, and may start it again.
     pub(crate) fn note_stop(&mut self, now: Now) {
         self.last_stop_at = Some(now);
-        self.extend_grace_period(now, self.stop_grace);
+        self.extend_grace_period(now, self.replacement_delay_after_stop);
     }
 
     /// Returns when an operator last stopped or removed a node.
@@ -223,16 +225,16 @@ impl Fleet {
 
     /// Returns why the runtime's own check says that it cannot start a new node.
     pub(crate) fn preflight_fault(&self) -> Option<&Notice> {
-        self.preflight_fault.as_ref()
+        self.runtime_preflight_fault.as_ref()
     }
 
     /// Records the result of the runtime's check of whether it can start a new node.
     pub(crate) fn note_preflight(&mut self, fault: Option<Notice>, now: Now) {
         // The fault may be why the runtime refused some nodes. Once it is resolved, retry those
         // nodes before any of them is replaced.
-        let is_fault_resolved = self.preflight_fault.is_some() && fault.is_none();
+        let is_fault_resolved = self.runtime_preflight_fault.is_some() && fault.is_none();
         if is_fault_resolved {
-            for managed in self.managed.values_mut() {
+            for managed in self.managed_nodes.values_mut() {
                 if managed.start_refusal().is_some() {
                     managed.backoff.allow_retry();
                     managed.apply(InstanceTransition::Retry(now));
@@ -240,35 +242,35 @@ impl Fleet {
             }
         }
 
-        self.preflight_fault = fault;
+        self.runtime_preflight_fault = fault;
     }
 
     /// Notes that a node was sent a signal to exit.
     pub(crate) fn note_signalled(&mut self, label: &NodeId, now: Now) {
-        if let Some(managed) = self.managed.get_mut(label) {
+        if let Some(managed) = self.managed_nodes.get_mut(label) {
             managed.apply(InstanceTransition::Signalled(now));
         }
     }
 
     /// Notes why an existing instance cannot run, or with `None` that it can run again.
     pub(crate) fn note_blocked(&mut self, label: &NodeId, fault: Option<Notice>, now: Now) {
-        if let Some(managed) = self.managed.get_mut(label) {
+        if let Some(managed) = self.managed_nodes.get_mut(label) {
             managed.apply(InstanceTransition::Blocked(now, fault));
         }
     }
 
     /// Lifts a deliberate stop and the back-off, so that the next plan starts the node.
     pub(crate) fn revive(&mut self, label: &NodeId, out: &mut EffectCollector) {
-        if let Some(managed) = self.managed.get_mut(label) {
+        if let Some(managed) = self.managed_nodes.get_mut(label) {
             managed.backoff.allow_retry();
             managed.apply(InstanceTransition::Retry(out.input_time.now));
         }
-        self.update(label, out, |record| record.stopped = None);
+        self.update(label, out, |record| record.deliberate_stop = None);
     }
 
     /// Clears the crashes of a node that gets another release.
     pub(crate) fn forget_crashes(&mut self, label: &NodeId) {
-        if let Some(managed) = self.managed.get_mut(label) {
+        if let Some(managed) = self.managed_nodes.get_mut(label) {
             managed.backoff = RestartBackoff::default();
         }
     }
@@ -293,7 +295,7 @@ impl Fleet {
     /// restarted meanwhile, it would take the nodes that are still down for deliberately stopped.
     pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut EffectCollector) {
         let is_down = |managed: &ManagedNode| managed.should_run() && !managed.is_running();
-        let is_startup_incomplete = is_starting && self.managed.values().any(is_down);
+        let is_startup_incomplete = is_starting && self.managed_nodes.values().any(is_down);
 
         let should_store_shutdown = self.is_shut_down || is_startup_incomplete;
         if self.is_shutdown_stored != should_store_shutdown {
@@ -304,9 +306,9 @@ impl Fleet {
 
     /// Makes sure that a node number is never assigned again.
     pub(crate) fn reserve_number(&mut self, number: u64, out: &mut EffectCollector) {
-        if number > self.highest_reserved_number {
+        if number > self.highest_reserved_node_number {
             out.persist(StoreWrite::HighestNumber(number));
-            self.highest_reserved_number = number;
+            self.highest_reserved_node_number = number;
         }
     }
 
@@ -335,8 +337,8 @@ impl Fleet {
             return;
         }
 
-        if let Some(label) = &record.instance
-            && let Some(managed) = self.managed.get_mut(label)
+        if let Some(label) = &record.instance_label
+            && let Some(managed) = self.managed_nodes.get_mut(label)
         {
             managed.backoff.note_health(is_healthy, now);
         }
@@ -346,7 +348,7 @@ impl Fleet {
     pub(crate) fn put(&mut self, records: Vec<StoredManagedNode>, out: &mut EffectCollector) {
         out.persist(StoreWrite::ManagedNodes(records.clone()));
         for record in records {
-            self.managed
+            self.managed_nodes
                 .entry(record.label.clone())
                 .and_modify(|managed| managed.record = record.clone())
                 .or_insert_with(|| ManagedNode::new(record));
@@ -360,7 +362,7 @@ impl Fleet {
         out: &mut EffectCollector,
         change: impl FnOnce(&mut StoredManagedNode),
     ) {
-        if let Some(managed) = self.managed.get_mut(label) {
+        if let Some(managed) = self.managed_nodes.get_mut(label) {
             change(&mut managed.record);
             out.persist(StoreWrite::ManagedNodes(vec![managed.record.clone()]));
         }
@@ -369,12 +371,12 @@ impl Fleet {
     /// Records an instance that the runtime started on the registry's request.
     pub(crate) fn note_spawned(&mut self, instance: Instance, out: &mut EffectCollector) {
         let node = instance.node.clone();
-        let runtime = instance.info.clone();
-        let Some(managed) = self.managed.get_mut(&node) else {
+        let runtime = instance.runtime_info.clone();
+        let Some(managed) = self.managed_nodes.get_mut(&node) else {
             return;
         };
-        let is_first_start =
-            managed.record.origin == InstanceOrigin::Registry && managed.record.spawn_attempts == 1;
+        let is_first_start = managed.record.created_by == InstanceOrigin::Registry
+            && managed.record.spawn_attempts == 1;
 
         managed.apply(InstanceTransition::Spawned(out.input_time.now));
         managed.has_data = true;
@@ -398,19 +400,19 @@ impl Fleet {
         out: &mut EffectCollector,
     ) -> bool {
         let node = instance.node.clone();
-        let runtime = instance.info.clone();
-        let Some(managed) = self.managed.get_mut(&node) else {
+        let runtime = instance.runtime_info.clone();
+        let Some(managed) = self.managed_nodes.get_mut(&node) else {
             return false;
         };
         let was_running = managed.is_running();
-        let was_stopped = managed.record.stopped.is_some();
+        let was_stopped = managed.record.deliberate_stop.is_some();
 
         managed.apply(InstanceTransition::ReportedRunning(running_since));
         let has_instance_changed = managed.record.instance.as_ref() != Some(&instance);
         if has_instance_changed || was_stopped {
             self.update(&node, out, |record| {
                 record.instance = Some(instance);
-                record.stopped = None;
+                record.deliberate_stop = None;
             });
         }
 
@@ -425,7 +427,7 @@ impl Fleet {
     /// Marks a node as being stopped, so that its next exit is attributed to the registry. Returns
     /// the instance to stop, if one runs.
     pub(crate) fn mark_stopping(&mut self, label: &NodeId) -> Option<Instance> {
-        let managed = self.managed.get_mut(label)?;
+        let managed = self.managed_nodes.get_mut(label)?;
         managed.apply(InstanceTransition::StopRequested);
         managed.running_instance().cloned()
     }
@@ -439,9 +441,9 @@ impl Fleet {
     ) -> Option<Instance> {
         let instance = self.mark_stopping(label)?;
 
-        let managed = self.managed.get_mut(label)?;
+        let managed = self.managed_nodes.get_mut(label)?;
         if !managed.record.awaits_stop() {
-            managed.is_stop_order_inherited = false;
+            managed.was_stop_ordered_by_earlier_run = false;
             let token = Some(instance.runtime_handle.clone());
             self.update(label, out, |record| {
                 record.stop_ordered_instance_handle = token;
@@ -458,7 +460,7 @@ impl Fleet {
         exit: &InstanceExit,
         out: &mut EffectCollector,
     ) -> bool {
-        let Some(managed) = self.managed.get(label) else {
+        let Some(managed) = self.managed_nodes.get(label) else {
             return false;
         };
         if !managed.record.awaits_stop() {
@@ -471,7 +473,7 @@ impl Fleet {
             *exit == InstanceExit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
 
         // Keep the order only while the call of an earlier registry process may still arrive.
-        let may_call_still_arrive = managed.is_stop_order_inherited && !is_late_stop;
+        let may_call_still_arrive = managed.was_stop_ordered_by_earlier_run && !is_late_stop;
         if !may_call_still_arrive {
             self.update(label, out, |record| {
                 record.stop_ordered_instance_handle = None;
@@ -491,7 +493,7 @@ impl Fleet {
             node: label.clone(),
             how,
         });
-        self.update(label, out, |record| record.stopped = Some(how));
+        self.update(label, out, |record| record.deliberate_stop = Some(how));
     }
 
     /// Records that an instance exited, or could not be started.
@@ -503,7 +505,7 @@ impl Fleet {
         out: &mut EffectCollector,
     ) {
         let is_late_stop = self.settle_stop_order(label, &exit, out);
-        let Some(managed) = self.managed.get_mut(label) else {
+        let Some(managed) = self.managed_nodes.get_mut(label) else {
             return;
         };
         let node = label.clone();
@@ -559,9 +561,9 @@ impl Fleet {
         // it did: the registry also manages running nodes that a lost store created, but records
         // them with an external origin.
         let is_created_by_this_store = |label: &NodeId| {
-            self.managed
+            self.managed_nodes
                 .get(label)
-                .is_some_and(|managed| managed.record.origin == InstanceOrigin::Registry)
+                .is_some_and(|managed| managed.record.created_by == InstanceOrigin::Registry)
         };
         let orphans = with_data
             .iter()
@@ -570,7 +572,7 @@ impl Fleet {
             .collect();
         self.nodes_with_orphaned_data = Some(orphans);
 
-        for (label, managed) in &mut self.managed {
+        for (label, managed) in &mut self.managed_nodes {
             managed.apply(InstanceTransition::Listed(with_instance.contains(label)));
 
             // A running node does not prove that its data is here: a registry on a copy of the
@@ -592,6 +594,6 @@ impl Fleet {
             managed_node_label: label.clone(),
             node,
         });
-        self.managed.remove(label);
+        self.managed_nodes.remove(label);
     }
 }

@@ -9,7 +9,9 @@
 use axolotl_common::{
     Epoch, Frontier, FrontierProofs, PublicKey,
     membership::MAX_RECORD_BYTES,
-    registry_api::{ArchiveEnd, DisownRequest, Heartbeat, UNFIT_CONFLICT, UNFIT_OLD_COPY},
+    registry_api::{
+        BackupArchiveEnd, DisownTimelineRequest, Heartbeat, UNFIT_CONFLICT, UNFIT_OLD_COPY,
+    },
 };
 
 use crate::{
@@ -61,9 +63,12 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         .take(FrontierProofs::MAX - proofs.certificates.len());
     let mut record_bytes = 0;
     for (set, successor) in ended_epochs {
-        proofs
-            .certificates
-            .extend(state.certificates.highest_of_epoch(set.epoch()).cloned());
+        proofs.certificates.extend(
+            state
+                .epoch_certificates
+                .highest_of_epoch(set.epoch())
+                .cloned(),
+        );
 
         // If a recovery ended the epoch, no block shows that, and the record itself is the proof.
         if successor.record.kind.takes_effect_between_blocks() && record_bytes < MAX_RECORD_BYTES {
@@ -106,7 +111,7 @@ fn last_heartbeats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbe
 
 /// Returns an archive that is ahead of this site: no node is known to have reached its epoch, or a
 /// quorum still votes on a timeline that the archive has left.
-pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
+pub(crate) fn unreached_archive(state: &KernelState) -> Option<&BackupArchiveEnd> {
     let chain = state.membership.chain()?;
     let archive = state.backup_archive_reports.ahead_of(chain)?;
 
@@ -114,7 +119,10 @@ pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
     // an older backup lags even if its nodes are up to date, and it catches up from them.
     let are_all_nodes_behind = last_heartbeats(state)
         .filter(|(node, _)| {
-            state.is_trusted(&node.record) || archive.validators.contains(&node.record.public_key)
+            state.is_trusted(&node.record)
+                || archive
+                    .frontier_validators
+                    .contains(&node.record.public_key)
         })
         .all(|(_, heartbeat)| archives::has_passed(archive, chain, heartbeat.epoch));
 
@@ -125,7 +133,11 @@ pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
 ///
 /// The alarm must then continue even if a node of the later timeline calls this registry. The old
 /// validators acknowledge transactions, and nothing else shows that a restore would drop them.
-fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, archive: &ArchiveEnd) -> bool {
+fn continues_old_timeline(
+    state: &KernelState,
+    chain: &TrackedChain,
+    archive: &BackupArchiveEnd,
+) -> bool {
     let archived_timeline = archive.frontier.and_then(|archived| archived.timeline);
     if archived_timeline <= Some(chain.timeline()) {
         return false;
@@ -198,7 +210,7 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
             || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())
     });
     let key = &node.record.public_key;
-    may_have_other_blocks || state.certificates.contradiction(key).is_some()
+    may_have_other_blocks || state.epoch_certificates.contradiction(key).is_some()
 }
 
 /// Handles `POST /backup/disown`, by which an operator gives up an archive's later timeline in
@@ -206,7 +218,7 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
 /// as a forced record.
 pub(crate) fn disown(
     state: &mut KernelState,
-    request: &DisownRequest,
+    request: &DisownTimelineRequest,
 ) -> Result<(), RecoveryRefusal> {
     let chain = state.membership.chain().ok_or(RecoveryRefusal::NoChain)?;
     let timeline = request.timeline;
@@ -221,7 +233,7 @@ pub(crate) fn disown(
     }
 
     if !chain.authorities().accepts_disown(
-        &chain.document.chain(),
+        &chain.genesis_document.chain(),
         &chain.validators,
         timeline,
         &request.approvals,

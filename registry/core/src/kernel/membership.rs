@@ -50,8 +50,8 @@ pub struct Membership {
     /// The desired number of validators on a chain without owners.
     target_validators: usize,
     /// The epoch in force, and the head when this process first saw it in force.
-    epoch_first_seen: (Epoch, Height),
-    successor_poll: SuccessorRecordPoll,
+    epoch_and_head_when_first_seen: (Epoch, Height),
+    successor_record_poll: SuccessorRecordPoll,
 }
 
 impl Membership {
@@ -62,13 +62,14 @@ impl Membership {
     ) -> Result<Self, GenesisError> {
         let chain = match &stored.genesis {
             Some(genesis) => {
-                let mut chain = TrackedChain::new(genesis.read()?, genesis.record.clone());
+                let mut chain =
+                    TrackedChain::new(genesis.read()?, genesis.genesis_epoch_record.clone());
                 for record in stored.epoch_records.values() {
                     chain.add(record.clone());
                 }
-                chain.enter(stored.epoch.in_force);
+                chain.enter(stored.epoch_state.in_force);
                 chain.pending_epoch_record = stored
-                    .epoch
+                    .epoch_state
                     .pending
                     .and_then(|number| chain.epoch_records.get(&number).cloned());
                 Some(chain)
@@ -94,8 +95,8 @@ impl Membership {
             foreign_genesis_hash: stored.foreign_genesis_hash,
             is_foreign_genesis_stored: stored.foreign_genesis_hash.is_some(),
             target_validators,
-            epoch_first_seen: (Epoch(0), Height(0)),
-            successor_poll: SuccessorRecordPoll::default(),
+            epoch_and_head_when_first_seen: (Epoch(0), Height(0)),
+            successor_record_poll: SuccessorRecordPoll::default(),
         })
     }
 
@@ -107,7 +108,7 @@ impl Membership {
     /// Returns the height of the genesis block; 0 until the genesis is formed.
     pub fn origin(&self) -> Origin {
         self.chain()
-            .map_or(Origin::ZERO, |chain| chain.document.origin())
+            .map_or(Origin::ZERO, |chain| chain.genesis_document.origin())
     }
 
     /// Returns the hash of a genesis that a node reported although this store has none.
@@ -129,7 +130,7 @@ impl Membership {
 
     /// Returns the epoch in force, and the head when this process first saw it in force.
     pub(crate) fn epoch_first_seen(&self) -> (Epoch, Height) {
-        let (epoch, head) = self.epoch_first_seen;
+        let (epoch, head) = self.epoch_and_head_when_first_seen;
         (epoch, head.max(self.origin().height()))
     }
 
@@ -155,7 +156,7 @@ impl Membership {
     }
 
     pub(crate) fn set_epoch_first_seen(&mut self, epoch: Epoch, head: Height) {
-        self.epoch_first_seen = (epoch, head);
+        self.epoch_and_head_when_first_seen = (epoch, head);
     }
 
     /// Records that a node reported a genesis although this store has none, which rules out forming
@@ -192,7 +193,7 @@ impl Membership {
         out.persist(StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
             hash: (!document.has_alloc()).then(|| document.hash()),
-            record: record.clone(),
+            genesis_epoch_record: record.clone(),
         })));
         self.chain = Some(TrackedChain::new(document, record));
     }
@@ -269,7 +270,7 @@ impl Membership {
         };
 
         signed.signature = signature;
-        if !signed.verify(&chain.document.chain(), authority) {
+        if !signed.verify(&chain.genesis_document.chain(), authority) {
             return;
         }
         out.persist(StoreWrite::Signature(Box::new(signed.clone())));
@@ -307,7 +308,7 @@ impl Membership {
     ) {
         let Some(chain) = &mut self.chain else { return };
         let Some(TrackedGovernanceProposal {
-            signed,
+            signed_record: signed,
             preceding_validator_set: old_set,
             ..
         }) = chain.proposal(epoch)
@@ -315,10 +316,12 @@ impl Membership {
             return;
         };
 
-        let new_approvals =
-            chain
-                .authorities()
-                .new_approvals(&chain.document.chain(), old_set, signed, offered);
+        let new_approvals = chain.authorities().new_approvals(
+            &chain.genesis_document.chain(),
+            old_set,
+            signed,
+            offered,
+        );
         if new_approvals.is_empty() {
             return;
         }
@@ -376,7 +379,7 @@ impl Membership {
     /// Returns `None` if they were asked too recently.
     pub(crate) fn start_successor_poll(&mut self, now: Now) -> Option<&ValidatorSet> {
         let chain = self.chain.as_ref()?;
-        self.successor_poll
+        self.successor_record_poll
             .try_ask(now)
             .then_some(&chain.validators)
     }
@@ -392,7 +395,7 @@ impl Membership {
         let Some(chain) = &mut self.chain else {
             return false;
         };
-        let Some(signed) = self.successor_poll.count_answer(chain, key, signed) else {
+        let Some(signed) = self.successor_record_poll.count_answer(chain, key, signed) else {
             return false;
         };
 

@@ -11,14 +11,14 @@ use std::{
 
 use axolotl_common::{
     Height, NodeId, PublicKey,
-    registry_api::{DataBudget, Directive, HUNG, Heartbeat, HistoryReport},
+    registry_api::{BlockRetentionReport, DataBudget, Directive, HUNG, Heartbeat},
 };
 
 use self::disk::{DiskForecastContext, DiskTrend};
 use crate::{
     Now,
     types::{
-        effect::{Effect, EffectCollector, Moment},
+        effect::{ClockReadings, Effect, EffectCollector},
         node::NodeRecord,
         rate::{TokenBucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
         refusal::CallRefusal,
@@ -45,7 +45,7 @@ impl Node {
     /// Returns whether the node reports that its data directory has vanished.
     pub fn has_lost_data(&self) -> bool {
         self.last_heartbeat()
-            .is_some_and(|heartbeat| heartbeat.data_lost)
+            .is_some_and(|heartbeat| heartbeat.is_data_directory_lost)
     }
 
     /// Returns whether the node last reported that its disk or consensus thread does not respond.
@@ -61,8 +61,8 @@ impl Node {
     }
 
     /// Returns how the node retains blocks, according to its last heartbeat.
-    pub(crate) fn history(&self) -> Option<HistoryReport> {
-        self.last_heartbeat()?.history
+    pub(crate) fn history(&self) -> Option<BlockRetentionReport> {
+        self.last_heartbeat()?.block_retention
     }
 
     /// Returns the size of a full copy's data, as last reported. Returns 0 if the size is unknown,
@@ -72,8 +72,8 @@ impl Node {
             .last_heartbeat()
             .and_then(|heartbeat| heartbeat.resources);
         match resources {
-            Some(resources) if self.record.keeps_all_blocks => resources.data_bytes,
-            _ => self.record.full_copy_bytes,
+            Some(resources) if self.record.keeps_all_blocks => resources.data_directory_bytes,
+            _ => self.record.full_history_data_bytes,
         }
     }
 
@@ -152,7 +152,7 @@ impl RegisteredNodes {
         self.nodes
             .values()
             .filter(|node| node.record.superseded_by.is_none())
-            .filter(|node| node.record.instance.as_ref() == Some(instance))
+            .filter(|node| node.record.instance_label.as_ref() == Some(instance))
             .max_by_key(|node| node.record.node_number)
     }
 
@@ -187,7 +187,7 @@ impl RegisteredNodes {
 
         // The node is not being taken out of service (any more), so drop any queued stop directive.
         // It was meant for a process that has exited, and would stop the new one.
-        if record.leaving.is_none() {
+        if record.requested_departure.is_none() {
             node.volatile
                 .queued_directives
                 .retain(|directive| !matches!(directive, Directive::Stop { .. }));
@@ -345,7 +345,7 @@ impl RegisteredNodes {
     /// Records a heartbeat that the caller has validated.
     pub(crate) fn record_heartbeat(
         &mut self,
-        at: Moment,
+        at: ClockReadings,
         heartbeat: Heartbeat,
         is_caught_up: bool,
         mut disk_context: DiskForecastContext,
@@ -408,7 +408,7 @@ impl RegisteredNodes {
             return;
         };
 
-        volatile.earlier_process_has_called |= volatile.last_seen_at.is_some();
+        volatile.has_exited_since_contact |= volatile.last_seen_at.is_some();
         volatile.last_seen_at = None;
         volatile.control_stream_number = 0;
         volatile.last_heartbeat = None;
@@ -459,7 +459,7 @@ pub struct VolatileNodeState {
     /// When the node's current process last registered or sent a heartbeat.
     pub last_seen_at: Option<Now>,
     /// Whether a process of the node that has since exited called this registry process.
-    pub earlier_process_has_called: bool,
+    pub has_exited_since_contact: bool,
     /// When the node last registered or sent a heartbeat, in milliseconds since 1970; 0 if it has
     /// not called this registry process.
     pub last_seen_wall_ms: u64,
@@ -499,7 +499,7 @@ impl VolatileNodeState {
     fn new(record: &NodeRecord, registered_at: Option<Now>) -> Self {
         Self {
             last_seen_at: registered_at,
-            earlier_process_has_called: false,
+            has_exited_since_contact: false,
             last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_ms),
             hung_since: None,
             free_disk_bytes: None,
@@ -511,7 +511,7 @@ impl VolatileNodeState {
             refusal_rate_limit: TokenBucket::for_known_key(),
             control_stream_number: 0,
             caught_up_since: None,
-            disk_trend: DiskTrend::restored(record.growth),
+            disk_trend: DiskTrend::restored(record.disk_growth),
             is_bulk_fetching: false,
             last_history_directive_at: None,
             queued_directives: VecDeque::new(),

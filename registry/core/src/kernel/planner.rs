@@ -271,7 +271,7 @@ fn is_down(desired: &DesiredCluster, instance: &ObservedInstance) -> bool {
 /// Returns whether an instance that another tool created is in a crash loop and has no seat. The
 /// registry must not remove such an instance as it would one of its own, so it leaves it down.
 fn is_given_up(instance: &ObservedInstance) -> bool {
-    instance.origin == InstanceOrigin::External
+    instance.created_by == InstanceOrigin::External
         && instance.is_crash_looping
         && !instance.has_or_gets_seat
 }
@@ -322,7 +322,7 @@ fn count_restarting_validators(desired: &DesiredCluster, observed: &ObservedClus
         observed
             .instances
             .iter()
-            .find(|instance| seat.instance.as_ref() == Some(&instance.label))
+            .find(|instance| seat.instance_label.as_ref() == Some(&instance.label))
             .is_some_and(|instance| is_down(desired, instance))
     };
     observed
@@ -394,9 +394,9 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
     // A signed change gets time to be finalised before another replaces it (rules 5 and 6). During
     // a planned restart, only a failure justifies a change (rule 14).
     if let Some(pending) = &observed.pending_change
-        && now < pending.replaceable_at
+        && now < pending.may_be_superseded_at
     {
-        plan.replan_by(pending.replaceable_at);
+        plan.replan_by(pending.may_be_superseded_at);
     } else if !view.has_planned_restart() || has_failed_validator {
         plan_set_change(view, &outgoing, plan);
     }
@@ -588,7 +588,7 @@ fn plan_set_change(view: PlanContext<'_>, outgoing: &[&Seat], plan: &mut Plan) {
 
     // Repeat or withdraw a governance proposal only if no change of the validators is planned (rule
     // 15).
-    if let Some(follow_up) = &observed.proposal_follow_up
+    if let Some(follow_up) = &observed.governance_proposal_follow_up
         && !plan.proposes_record()
     {
         propose(observed, current_members(observed), follow_up.clone(), plan);
@@ -830,7 +830,7 @@ pub(crate) fn remove_unwanted_instances(view: PlanContext<'_>, plan: &mut Plan) 
 
     for instance in &view.observed.instances {
         let is_ours_to_remove =
-            instance.origin == InstanceOrigin::Registry || mutant!(GivenRemoved);
+            instance.created_by == InstanceOrigin::Registry || mutant!(GivenRemoved);
         let serves_history = view
             .observed
             .nodes_serving_history
@@ -861,7 +861,7 @@ fn decide_removal(
     }
 
     let is_excused = observed
-        .cordon
+        .zone_cordon
         .as_ref()
         .is_some_and(|cordon| cordon.instances_allowed_down.contains(&instance.label));
     if is_excused || !view.check_permit(AutomaticOperation::RemoveFailed, plan) {
@@ -894,7 +894,7 @@ pub(crate) fn remove_surplus_candidates(view: PlanContext<'_>, plan: &mut Plan) 
         let Some((label, InstanceOrigin::Registry)) = &candidate.instance else {
             continue;
         };
-        let Some(surplus_since) = candidate.surplus_since else {
+        let Some(surplus_since) = candidate.not_needed_since else {
             continue;
         };
         if is_getting_seat(view.observed, plan, candidate) {

@@ -23,13 +23,13 @@ const MAX_REVIEW_GAP: Duration = Duration::from_secs(11);
 /// What heartbeats say about the head of the chain.
 #[derive(Debug)]
 pub(crate) struct HeadReports {
-    pub(crate) origin: Origin,
+    pub(crate) genesis_height: Origin,
     pub(crate) epoch: Epoch,
     pub(crate) head: Height,
     /// Whether validators currently report a block. If not, `head` comes from a stored certificate.
-    pub(crate) validators_report_block: bool,
+    pub(crate) is_head_reported_by_validators: bool,
     /// Whether a quorum of validators has sent a heartbeat, or has called and exited since.
-    pub(crate) has_quorum_started: bool,
+    pub(crate) has_quorum_contacted_registry: bool,
     /// How long ago a node at the head last saw votes decide a block.
     pub(crate) last_commit_age: Option<Duration>,
     /// The interval between heartbeats, which bounds the age of a newly reported block.
@@ -44,7 +44,7 @@ pub(crate) struct ChainProgress {
     epoch: Epoch,
     head: Height,
     head_age: Duration,
-    last_reviewed_at: Now,
+    last_halt_check_at: Now,
     /// False until a quorum of a new chain has reported or exited. The head does not age before
     /// that, because loading a large genesis can take nodes a long time.
     has_initial_quorum_reported: bool,
@@ -52,7 +52,7 @@ pub(crate) struct ChainProgress {
     /// The first head that was reported to this process, which has observed all later halts itself.
     first_reported_head: Option<Height>,
     /// Halts below this height are already in the event log.
-    halts_logged_below: Option<Height>,
+    halts_logged_below_height: Option<Height>,
 }
 
 impl ChainProgress {
@@ -68,7 +68,7 @@ impl ChainProgress {
         for event in events.iter().rev() {
             match IncidentRelevantEvent::parse(event) {
                 Some(IncidentRelevantEvent::BlocksResumed { height }) => {
-                    self.halts_logged_below = Some(height);
+                    self.halts_logged_below_height = Some(height);
                     return;
                 }
                 Some(IncidentRelevantEvent::BlocksStopped {
@@ -84,7 +84,7 @@ impl ChainProgress {
                     self.head_age = Duration::from_secs(seconds) + since_logged;
                     self.epoch = epoch;
                     self.head = height;
-                    self.halts_logged_below = Some(height);
+                    self.halts_logged_below_height = Some(height);
                     self.is_halted = true;
                     return;
                 }
@@ -100,7 +100,7 @@ impl ChainProgress {
     /// Returns the halt in progress, if any. Its `advice` is left empty.
     pub(crate) fn halt(&self) -> Option<ChainHalt> {
         (self.is_halted && !mutant!(HaltUnreported)).then_some(ChainHalt {
-            height: self.head,
+            last_block_height: self.head,
             seconds_without_block: self.head_age.as_secs(),
             advice: None,
         })
@@ -109,21 +109,21 @@ impl ChainProgress {
     /// Logs a halt that a validator saw while no registry was active.
     pub(crate) fn log_past_halt(&mut self, halt: &ChainHalt, out: &mut EffectCollector) {
         let is_already_logged = self
-            .halts_logged_below
-            .is_some_and(|bound| halt.height < bound);
+            .halts_logged_below_height
+            .is_some_and(|bound| halt.last_block_height < bound);
         let predates_this_process = self
             .first_reported_head
-            .is_some_and(|first_head| halt.height <= first_head);
+            .is_some_and(|first_head| halt.last_block_height <= first_head);
         if is_already_logged || self.is_halted || !predates_this_process {
             return;
         }
 
         // Other validators will report the same halt. Mark every halt up to the first head that
         // this process saw as logged, so that none is logged twice.
-        self.halts_logged_below = self.first_reported_head.map(Height::next);
+        self.halts_logged_below_height = self.first_reported_head.map(Height::next);
         out.event(&ClusterEvent::BlocksStopped {
             epoch: self.epoch,
-            last_block_height: halt.height,
+            last_block_height: halt.last_block_height,
             last_block_age_s: halt.seconds_without_block,
         });
         out.event(&ClusterEvent::BlocksResumed {
@@ -134,18 +134,18 @@ impl ChainProgress {
 
     /// Updates the head and its age from the current reports, and logs the start or end of a halt.
     pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut EffectCollector) {
-        let since_last_review = out.input_time.now.saturating_sub(self.last_reviewed_at);
-        self.last_reviewed_at = out.input_time.now;
+        let since_last_review = out.input_time.now.saturating_sub(self.last_halt_check_at);
+        self.last_halt_check_at = out.input_time.now;
         if self.has_initial_quorum_reported && since_last_review <= MAX_REVIEW_GAP {
             self.head_age += since_last_review;
         }
-        self.has_initial_quorum_reported |= reports.has_quorum_started;
+        self.has_initial_quorum_reported |= reports.has_quorum_contacted_registry;
 
         // Start at the height of the genesis block, so that reporting it does not count as
         // progress.
-        self.head = self.head.max(reports.origin.height());
+        self.head = self.head.max(reports.genesis_height.height());
 
-        if reports.validators_report_block {
+        if reports.is_head_reported_by_validators {
             self.first_reported_head.get_or_insert(reports.head);
 
             // After a forced recovery or a restore, the new epoch continues from a lower block.
@@ -181,7 +181,7 @@ impl ChainProgress {
             .is_some_and(|age| age < reports.halt_threshold);
         if self.is_halted && is_recently_decided {
             self.is_halted = false;
-            self.halts_logged_below = Some(reports.head);
+            self.halts_logged_below_height = Some(reports.head);
             out.event(&ClusterEvent::BlocksResumed {
                 height: reports.head,
                 halt_duration_s: self.head_age.as_secs(),

@@ -38,7 +38,7 @@ struct RefusedKey {
     /// still in an epoch in which it had a seat.
     last_stale_call: Option<StaleValidatorCall>,
     /// The rate limit on the key's requests for the frontier.
-    frontier_rate_limit: TokenBucket,
+    frontier_request_rate_limit: TokenBucket,
 }
 
 /// The present and former validators whose calls were refused.
@@ -61,7 +61,7 @@ impl RefusedValidators {
         let refused = self.keys.entry(signed.key).or_insert_with(|| RefusedKey {
             highest_request_counter: 0,
             last_stale_call: None,
-            frontier_rate_limit: TokenBucket::for_known_key(),
+            frontier_request_rate_limit: TokenBucket::for_known_key(),
         });
 
         // Ignore replayed requests, which could make a machine that is off appear to be running.
@@ -94,7 +94,7 @@ impl RefusedValidators {
     /// has its own limit, so that a stolen key cannot use up the requests of other validators.
     pub(crate) fn allow_frontier_request(&mut self, now: Now, key: &PublicKey) -> bool {
         let refused = self.keys.get_mut(key);
-        refused.is_some_and(|refused| refused.frontier_rate_limit.try_take(now))
+        refused.is_some_and(|refused| refused.frontier_request_rate_limit.try_take(now))
     }
 
     /// Returns the former validators that are running, and believe that they still have a seat.

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Appointment, EpochRecord, KeyPair, PublicKey, Signature, SignedRecord,
-    genesis::GenesisTemplate, registry_api::SignedStopOrHoldOrder,
+    genesis::GenesisTemplate, registry_api::SignedStopOrNoVoteOrder,
 };
 
 use crate::types::rules::ClusterRules;
@@ -22,8 +22,8 @@ pub struct CoreSettings {
 
 impl CoreSettings {
     /// Signs the notice that a node's process is refused, or must not vote.
-    pub(crate) fn refusal_proof(&self, notice: &[u8]) -> Box<SignedStopOrHoldOrder> {
-        Box::new(SignedStopOrHoldOrder {
+    pub(crate) fn refusal_proof(&self, notice: &[u8]) -> Box<SignedStopOrNoVoteOrder> {
+        Box::new(SignedStopOrNoVoteOrder {
             signature: self.authority.sign(notice),
             appointment: self.appointment.clone(),
         })

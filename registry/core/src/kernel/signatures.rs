@@ -40,8 +40,9 @@ pub(crate) fn directive_form(
     let node_reports_short_form = node
         .last_heartbeat()
         .and_then(|heartbeat| heartbeat.params.as_ref())
-        .is_some_and(|params| params.newest().short_signatures);
-    let node_supports_short_form = node.record.versions.newest_params_version >= SHORT_FORM_VERSION;
+        .is_some_and(|params| params.newest().authority_signs_short_form);
+    let node_supports_short_form =
+        node.record.supported_versions.newest_params_version >= SHORT_FORM_VERSION;
 
     SignatureForm::short_if(
         (store_expects_short_form || node_reports_short_form) && node_supports_short_form,

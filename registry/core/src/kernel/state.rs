@@ -55,15 +55,15 @@ pub struct KernelState {
     /// Managed nodes.
     pub fleet: Fleet,
     /// How validators behave in consensus.
-    pub conduct: ValidatorConduct,
+    pub validator_conduct: ValidatorConduct,
     /// The limits, timings and policies from the settings.
     pub rules: ClusterRules,
     /// What the features ask of the kernel.
     pub(crate) feature_requests: FeaturePlannerRequests,
     /// The disruption budget, which limits how many validators Kubernetes may evict at once.
-    pub(crate) disruption: DisruptionTracker,
+    pub(crate) disruption_budget_tracker: DisruptionTracker,
     /// Commit certificates that prove how far the chain has come.
-    pub(crate) certificates: EpochCertificates,
+    pub(crate) epoch_certificates: EpochCertificates,
     /// How far the backup archives reach.
     pub(crate) backup_archive_reports: BackupArchiveReports,
     pub(crate) refused_validators: RefusedValidators,
@@ -76,7 +76,7 @@ pub struct KernelState {
     /// The recovery in progress.
     pub(crate) recovery_in_progress: Option<RecoveryProgress>,
     /// Whether the store is this registry's own, or was restored or adopted.
-    pub(crate) provenance: StoreProvenance,
+    pub(crate) store_provenance: StoreProvenance,
     /// When this process's lease expires. Unused if the settings require no lease.
     pub(crate) lease_expires_at: Now,
 }
@@ -90,14 +90,14 @@ impl KernelState {
     ) -> Result<Self, GenesisError> {
         Ok(Self {
             membership: Membership::restored(&stored, rules)?,
-            conduct: ValidatorConduct::restored(&stored, wall_ms),
+            validator_conduct: ValidatorConduct::restored(&stored, wall_ms),
             fleet: Fleet::restored(&stored, rules),
             nodes: RegisteredNodes::restored(stored.nodes.into_values()),
             tokens: AdmissionTokens::restored(stored.join_token, stored.validator_tokens),
             chain_progress: ChainProgress::new(stored.genesis.is_some()),
-            certificates: EpochCertificates::restored(
+            epoch_certificates: EpochCertificates::restored(
                 stored.highest_certificate,
-                stored.epoch_ends,
+                stored.epoch_end_certificates,
             ),
             backup_archive_reports: BackupArchiveReports::new(
                 rules.backups.is_continuous && stored.genesis.is_some(),
@@ -108,22 +108,22 @@ impl KernelState {
             authority_generation: 0,
             rules: rules.clone(),
             feature_requests: FeaturePlannerRequests::default(),
-            disruption: DisruptionTracker::default(),
+            disruption_budget_tracker: DisruptionTracker::default(),
             recovery_in_progress: None,
-            provenance: stored.ballot_state.provenance,
+            store_provenance: stored.ballot_state.store_provenance,
             lease_expires_at: Now::ZERO,
         })
     }
 
     /// Returns the certificate of the highest block that is known to be final.
     pub fn highest_certificate(&self) -> Option<&CommitCertificate> {
-        self.certificates.highest(self.membership.chain()?)
+        self.epoch_certificates.highest(self.membership.chain()?)
     }
 
     /// Returns the bytes that the settings allow for a node's data, if the node is managed.
     pub(crate) fn disk_limit(&self, record: &NodeRecord) -> Option<u64> {
         self.fleet.managed_of(record)?;
-        self.rules.node_disk_bytes
+        self.rules.max_data_bytes_per_node
     }
 
     /// Returns whether a report is recent enough for its sender to count as alive.
@@ -161,7 +161,7 @@ impl KernelState {
         confirmed_height
             .or(heights.first())
             .copied()
-            .unwrap_or(chain.document.origin().height())
+            .unwrap_or(chain.genesis_document.origin().height())
     }
 
     /// Returns, for each key, when another node last reported that it can reach that key. Only
@@ -237,7 +237,7 @@ impl KernelState {
     /// Returns the version of parameter records that a node must support to follow the chain, once
     /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
-        let mut version = chain.params_version;
+        let mut version = chain.highest_params_record_version;
 
         // Validators may report parameters that come from records which the store lacks.
         let params = self.params(chain);
@@ -259,9 +259,9 @@ impl KernelState {
         let Some(chain) = self.membership.chain() else {
             return true;
         };
-        let versions = &record.versions;
+        let versions = &record.supported_versions;
 
-        let supports_chain_rules = chain.newest_fork() <= versions.fork
+        let supports_chain_rules = chain.newest_fork() <= versions.newest_fork
             && self.params_version(chain) <= versions.newest_params_version
             && chain
                 .ownerships()
@@ -275,7 +275,12 @@ impl KernelState {
             .members()
             .iter()
             .filter_map(|member| self.nodes.by_key(&member.public_key))
-            .all(|validator| validator.record.versions.shares_protocol_with(versions))
+            .all(|validator| {
+                validator
+                    .record
+                    .supported_versions
+                    .shares_protocol_with(versions)
+            })
     }
 
     /// Returns whether the node that an instance runs has a seat in the epoch in force, or gets one
@@ -285,7 +290,7 @@ impl KernelState {
         // another machine has its own key, and may have registered after the validator.
         let mut records = self.nodes.all().values().map(|node| &node.record);
         let runs_registered_validator = records.any(|record| {
-            record.instance.as_ref() == Some(instance)
+            record.instance_label.as_ref() == Some(instance)
                 && record.superseded_by.is_none()
                 && self.membership.has_or_gets_seat(&record.public_key)
         });
@@ -321,7 +326,7 @@ impl KernelState {
             return true;
         }
         if self
-            .conduct
+            .validator_conduct
             .equivocations()
             .contains_key(&record.public_key)
         {
@@ -339,7 +344,7 @@ impl KernelState {
     fn is_implicitly_approved(&self, record: &NodeRecord) -> bool {
         let key = &record.public_key;
         let is_managed = record
-            .instance
+            .instance_label
             .as_ref()
             .is_some_and(|instance| self.fleet.managed().contains_key(instance));
         if is_managed
@@ -408,8 +413,8 @@ impl KernelState {
         // No runtime reports the exit of a node that was started by hand. But a node that the
         // operator has drained (taken out of service) is ordered to stop, so its silence is not a
         // failure.
-        let is_drained =
-            record.leaving.is_some() && !self.membership.has_or_gets_seat(&record.public_key);
+        let is_drained = record.requested_departure.is_some()
+            && !self.membership.has_or_gets_seat(&record.public_key);
         if is_drained {
             ProcessStatus::Stopped(NodeStateReason::Stopped {
                 how: DeliberateStop::Drained,
@@ -424,7 +429,7 @@ impl KernelState {
         let has_lost_endorsement = record.admitted_by_endorsement
             && !self.is_endorsed(&record.as_member())
             && !self.membership.has_named(&record.public_key);
-        let is_removed = record.leaving == Some(DepartureKind::Delete);
+        let is_removed = record.requested_departure == Some(DepartureKind::Delete);
         (has_lost_endorsement || is_removed) && !self.is_trusted(record)
     }
 
@@ -435,11 +440,11 @@ impl KernelState {
             return false;
         }
 
-        let is_removed = record.leaving == Some(DepartureKind::Delete);
+        let is_removed = record.requested_departure == Some(DepartureKind::Delete);
         match self.fleet.managed_of(record) {
             // A node that the registry created stays visible until its removal is complete, which
             // deletes its record. So only a node that another tool created needs hiding here.
-            Some(managed) => is_removed && managed.record.origin == InstanceOrigin::External,
+            Some(managed) => is_removed && managed.record.created_by == InstanceOrigin::External,
             None => {
                 is_removed
                     || self.has_lost_admission(record)
@@ -485,17 +490,17 @@ impl KernelState {
         let is_being_removed = self
             .fleet
             .managed_of(record)
-            .is_some_and(|managed| managed.record.removing.is_some());
+            .is_some_and(|managed| managed.record.removal_reason.is_some());
         let is_retired = is_being_removed
-            || record.leaving.is_some()
+            || record.requested_departure.is_some()
             || record.superseded_by.is_some()
             || record.approval == SeatApproval::Revoked;
 
-        let is_fit = node
-            .last_heartbeat()
-            .is_none_or(|heartbeat| heartbeat.unfit_reason.is_none() && !heartbeat.data_lost);
+        let is_fit = node.last_heartbeat().is_none_or(|heartbeat| {
+            heartbeat.unfit_reason.is_none() && !heartbeat.is_data_directory_lost
+        });
         let has_equivocated = self
-            .conduct
+            .validator_conduct
             .equivocations()
             .contains_key(&record.public_key);
 
@@ -504,7 +509,7 @@ impl KernelState {
 
     /// Returns whether a node may be down because its zone is cordoned for maintenance.
     pub(crate) fn is_cordoned(&self, label: &NodeId) -> bool {
-        let cordon = self.feature_requests.cordon.as_ref();
+        let cordon = self.feature_requests.zone_cordon.as_ref();
         let is_in_cordon = cordon.is_some_and(|cordon| cordon.nodes.contains(label));
         if !is_in_cordon {
             return false;
@@ -585,7 +590,7 @@ impl KernelState {
 
     /// Returns the role of a node. Before the genesis, all nodes but observers count as validators.
     pub fn role(&self, record: &NodeRecord) -> Role {
-        if record.observer {
+        if record.is_observer {
             return Role::Observer;
         }
         let chain = self.membership.chain();
@@ -615,7 +620,7 @@ impl KernelState {
         if let Some(zone) = self.zone_of(record) {
             return Some(zone.clone());
         }
-        if self.fleet.runs_nodes() || record.instance.is_some() {
+        if self.fleet.runs_nodes() || record.instance_label.is_some() {
             return None;
         }
 

@@ -277,7 +277,7 @@ fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     let (desired, mut observed) = (world.desired(), world.observe());
     let planned = decide(&desired, &observed, world.now);
     assert!(proposes(&planned), "{planned:?}");
-    observed.kernel.seats[2].has_recent_report = false;
+    observed.kernel.seats[2].was_recently_heard_from = false;
     let planned = decide(&desired, &observed, world.now);
     assert!(!proposes(&planned), "{planned:?}");
     let present = QuorumShortfall::RecentlyVoting {
@@ -322,7 +322,7 @@ fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
     let place = observed.kernel.instances.first_mut().unwrap();
-    (place.origin, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
+    (place.created_by, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
     place.removal_reason = Some(RemovalReason::Silent);
     for keeps_volumes in [true, false] {
         observed.kernel.inhibitors = Vec::from_iter(keeps_volumes.then_some(Inhibitor::FirstBlock));
@@ -346,7 +346,7 @@ fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     let recovering = Some(RecoveryProgress {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
-        locked_record_members: Vec::new(),
+        members_of_record_in_locked_block: Vec::new(),
     });
     let spawns = |observed: &PlanInput| {
         let plan = decide(&world.desired(), observed, world.now);
@@ -470,7 +470,7 @@ fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
         observed.kernel.recovery = Some(RecoveryProgress {
             phase: RecoveryPhase::Surveying,
             summary: Notice::default(),
-            locked_record_members: locked,
+            members_of_record_in_locked_block: locked,
         });
         let plan = decide(&world.desired(), &observed, world.now);
         let spawns = plan

@@ -1,6 +1,6 @@
 //! Callers, and the errors of their calls.
 
-use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::SignedStopOrHoldOrder};
+use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::SignedStopOrNoVoteOrder};
 
 use super::refusal::CallRefusal;
 
@@ -25,7 +25,7 @@ pub enum CallError {
         /// The refusal.
         refusal: CallRefusal,
         /// The authority's signature over the refusal.
-        proof: Box<SignedStopOrHoldOrder>,
+        proof: Box<SignedStopOrNoVoteOrder>,
     },
     /// The registry has built an invalid genesis. That is a bug, and the registry exits.
     #[error("the generated genesis: {0}")]

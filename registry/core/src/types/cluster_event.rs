@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 use axolotl_common::{
     ChainId, Epoch, Hash, Height, NodeId, PublicKey, Round,
     owners::OwnerName,
-    registry_api::{EventKind, NodeSymptom, Notice, RuntimeInfo},
+    registry_api::{EventKind, NodeVotingFault, Notice, RuntimeInfo},
     tokens::TokenId,
 };
 use serde::Serialize;
@@ -21,7 +21,7 @@ use super::{
     node::DepartureKind,
     plan::{PlanWaitReason, SeatChange, SpawnReason},
     reason::{DeliberateStop, NodeStateReason, RemovalReason},
-    refusal::LabelOrigin,
+    refusal::NodeLabelAssignment,
     text::join_labels,
 };
 use crate::features::{
@@ -87,7 +87,7 @@ pub enum ClusterEvent {
         incarnation: u64,
         /// How the label of the node was chosen.
         #[serde(rename = "welcome")]
-        label_origin: LabelOrigin,
+        label_origin: NodeLabelAssignment,
     },
     /// The genesis was formed.
     GenesisFormed {
@@ -122,14 +122,14 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
-        symptom: NodeSymptom,
+        symptom: NodeVotingFault,
     },
     /// A validator signed two conflicting messages.
     Equivocated {
         /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
-        symptom: NodeSymptom,
+        symptom: NodeVotingFault,
     },
     /// The votes of a validator arrive again.
     VotesAgain {
@@ -629,7 +629,7 @@ impl fmt::Display for ClusterEvent {
             Self::Failed { node, why } => write!(f, "{node} failed: {why}"),
             Self::Unreachable { node, why } => write!(f, "{node} is unreachable: {why}"),
             Self::NotVoting { node, symptom } | Self::Equivocated { node, symptom } => {
-                write!(f, "{node} is {}: {}", symptom.code, symptom.text)
+                write!(f, "{node} is {}: {}", symptom.code, symptom.description)
             }
             Self::VotesAgain { node } => write!(f, "{node} is voting again"),
             Self::IncidentDetected { cause, .. } => write!(f, "incident: {cause}"),

@@ -9,7 +9,7 @@ use crate::Now;
 
 /// The readings of the monotonic clock and the wall clock at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct ClockReadings {
     /// Time since the start of this process, on the monotonic clock.
     pub now: Now,
     /// Wall clock, milliseconds since 1970.
@@ -66,14 +66,14 @@ pub struct InputOutcome<T> {
 #[derive(Debug)]
 pub(crate) struct EffectCollector {
     /// Time of the turn.
-    pub(crate) input_time: Moment,
+    pub(crate) input_time: ClockReadings,
     next_event_id: u64,
     effects: Vec<Effect>,
 }
 
 impl EffectCollector {
     /// Starts a turn whose first event gets the ID `next_event_id`.
-    pub(crate) fn new(at: Moment, next_event_id: u64) -> Self {
+    pub(crate) fn new(at: ClockReadings, next_event_id: u64) -> Self {
         Self {
             input_time: at,
             next_event_id,

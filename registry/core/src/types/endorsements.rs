@@ -32,7 +32,7 @@ impl Endorsements {
         owner.has_revoked(node)
             || self
                 .unrecorded_revocations(owner)
-                .any(|revocation| revocation.node == *node)
+                .any(|revocation| revocation.node_key == *node)
     }
 
     /// Returns the owner's revocations that are missing from `owner`, its entry in a record.
@@ -41,7 +41,7 @@ impl Endorsements {
         owner: &'a Owner,
     ) -> impl Iterator<Item = &'a Revocation> {
         self.revoked.iter().filter(|revocation| {
-            revocation.owner == owner.key && !owner.has_revoked(&revocation.node)
+            revocation.owner_key == owner.key && !owner.has_revoked(&revocation.node_key)
         })
     }
 
@@ -52,7 +52,7 @@ impl Endorsements {
         node: &Member,
     ) -> Option<&'a Owner> {
         let endorsement = self.endorsed.get(&node.public_key)?;
-        let owner = ownership.owner_with_key(&endorsement.owner)?;
+        let owner = ownership.owner_with_key(&endorsement.owner_key)?;
         let is_valid =
             endorsement.volume == node.volume_id && !self.is_revoked(owner, &node.public_key);
         is_valid.then_some(owner)
@@ -91,7 +91,7 @@ impl Endorsements {
                 continue;
             }
             let is_vacant = *new_holder == placeholder(&old_set.record_hash(), position);
-            seat.tenure = if is_vacant {
+            seat.entitlement = if is_vacant {
                 SeatEntitlement::Vacant
             } else {
                 self.tenure(new_holder)

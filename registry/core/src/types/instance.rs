@@ -45,7 +45,8 @@ pub struct Instance {
     #[serde(rename = "generation")]
     pub spawn_attempt: u64,
     /// Description for people.
-    pub info: RuntimeInfo,
+    #[serde(rename = "info")]
+    pub runtime_info: RuntimeInfo,
     /// Identifies the instance to its runtime. All other code only compares tokens for equality.
     #[serde(rename = "token")]
     pub runtime_handle: String,
@@ -69,22 +70,23 @@ pub struct StoredManagedNode {
     #[serde(rename = "leader")]
     pub is_first_genesis_validator: bool,
     /// Whether the registry started the node as an observer.
-    #[serde(default)]
-    pub observer: bool,
+    #[serde(rename = "observer", default)]
+    pub is_observer: bool,
     /// Whether the node is started as an archive node, because it replaces one.
     #[serde(rename = "archive", default)]
     pub is_archive_node: bool,
     /// What created the node.
-    #[serde(default)]
-    pub origin: InstanceOrigin,
+    #[serde(rename = "origin", default)]
+    pub created_by: InstanceOrigin,
     /// The number of attempts to start the node. It is stored before each attempt.
     #[serde(rename = "generation")]
     pub spawn_attempts: u64,
     /// Set if the node was stopped on purpose. The registry then does not restart it.
-    pub stopped: Option<DeliberateStop>,
+    #[serde(rename = "stopped")]
+    pub deliberate_stop: Option<DeliberateStop>,
     /// Set, with the reason, if the node is being removed. It is stored before the removal starts.
-    #[serde(default)]
-    pub removing: Option<RemovalReason>,
+    #[serde(rename = "removing", default)]
+    pub removal_reason: Option<RemovalReason>,
     /// The running instance, or the last one.
     pub instance: Option<Instance>,
     /// The release with which the node was last started, stored before each start. `None` means the
@@ -109,12 +111,12 @@ impl StoredManagedNode {
             label: NodeId::numbered(number),
             node_number: number,
             is_first_genesis_validator: false,
-            observer: false,
+            is_observer: false,
             is_archive_node: false,
-            origin,
+            created_by: origin,
             spawn_attempts: 0,
-            stopped: None,
-            removing: None,
+            deliberate_stop: None,
+            removal_reason: None,
             instance: None,
             last_started_release: None,
             stop_ordered_instance_handle: None,
@@ -235,7 +237,7 @@ pub struct RuntimeCapabilities {
     pub starts_nodes: bool,
     /// Whether the runtime also creates the nodes of the genesis. If not, another tool does, such
     /// as Docker Compose.
-    pub makes_genesis_nodes: bool,
+    pub creates_genesis_nodes: bool,
 }
 
 /// The specification of an instance that the runtime is to start.
@@ -250,11 +252,11 @@ pub struct SpawnSpec {
     /// Whether the node is to be the first validator in the genesis.
     pub is_first_genesis_validator: bool,
     /// Whether the node is an observer.
-    pub observer: bool,
+    pub is_observer: bool,
     /// Whether the node must keep the state of every block since the genesis.
     pub is_archive_node: bool,
     /// The machine with the node's data, if the runtime uses several and the node has run before.
-    pub home_machine: Option<Machine>,
+    pub machine_with_node_data: Option<Machine>,
     /// The zones for a node that has no machine yet, best first. Empty if the runtime knows none.
     pub preferred_zones: Vec<Zone>,
     /// The zone under maintenance, which a runtime that chooses zones itself must avoid.
@@ -266,7 +268,7 @@ pub struct SpawnSpec {
 impl SpawnSpec {
     /// Returns the value for the node's `ROLE` setting.
     pub fn role(&self) -> &'static str {
-        if self.observer {
+        if self.is_observer {
             "observer"
         } else {
             "validator"
@@ -313,9 +315,9 @@ pub struct ListedInstance {
     /// The instance.
     pub instance: Instance,
     /// What created the instance.
-    pub origin: InstanceOrigin,
+    pub created_by: InstanceOrigin,
     /// How the instance ended; `None` while it runs.
-    pub ended: Option<InstanceExit>,
+    pub exit: Option<InstanceExit>,
 }
 
 /// A change that the runtime reports, whether or not the registry caused it.

@@ -82,7 +82,7 @@ pub enum RecoveryMilestone {
         head_height: Height,
     },
     /// The recovery's record was signed.
-    RecordSigned(DraftStagingProgress),
+    RecordSigned(RecoveryRecordAckCounts),
     /// The operator authorised this registry to take over.
     TakeOverGranted {
         /// Number of validators that respond.
@@ -260,7 +260,7 @@ pub struct RecoveryQuorumCounts {
     pub survivors: usize,
     /// Every quorum of that epoch contains at least this many survivors.
     #[serde(rename = "shared")]
-    pub min_quorum_overlap: i64,
+    pub min_survivors_in_any_quorum: i64,
     /// How many of the survivors may lie without making the recovery unsafe.
     #[serde(rename = "margin")]
     pub tolerated_lying_survivors: i64,
@@ -280,7 +280,7 @@ impl fmt::Display for RecoveryQuorumCounts {
             old_validators: validators,
             old_quorum: quorum,
             survivors,
-            min_quorum_overlap: _,
+            min_survivors_in_any_quorum: _,
             tolerated_lying_survivors: margin,
             new_validators,
             new_validators_ready: new_voting,
@@ -297,42 +297,42 @@ impl fmt::Display for RecoveryQuorumCounts {
 
 /// How many nodes have staged a recovery's draft on their disks, and how many must.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct DraftStagingProgress {
+pub struct RecoveryRecordAckCounts {
     /// Epoch of the draft.
     pub epoch: Epoch,
     /// Size of the new validator set.
     pub new_validators: usize,
     /// New validators that have staged the draft.
     #[serde(rename = "new_staged")]
-    pub new_validators_staged: usize,
+    pub acks_from_new_validators: usize,
     /// New validators that must stage the draft.
     #[serde(rename = "new_needed")]
-    pub new_validators_needed: usize,
+    pub acks_needed_from_new_validators: usize,
     /// Validators of the old epoch that have staged the draft.
     #[serde(rename = "old_staged")]
-    pub old_validators_staged: usize,
+    pub acks_from_old_validators: usize,
     /// Validators of the old epoch that must stage the draft.
     #[serde(rename = "old_needed")]
-    pub old_validators_needed: usize,
+    pub acks_needed_from_old_validators: usize,
 }
 
-impl DraftStagingProgress {
+impl RecoveryRecordAckCounts {
     /// Returns whether enough nodes have staged the draft for the registry to sign it.
     pub(crate) fn is_enough(&self) -> bool {
-        self.new_validators_staged >= self.new_validators_needed
-            && self.old_validators_staged >= self.old_validators_needed
+        self.acks_from_new_validators >= self.acks_needed_from_new_validators
+            && self.acks_from_old_validators >= self.acks_needed_from_old_validators
     }
 }
 
-impl fmt::Display for DraftStagingProgress {
+impl fmt::Display for RecoveryRecordAckCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             epoch,
             new_validators,
-            new_validators_staged: new_staged,
-            new_validators_needed: new_needed,
-            old_validators_staged: old_staged,
-            old_validators_needed: old_needed,
+            acks_from_new_validators: new_staged,
+            acks_needed_from_new_validators: new_needed,
+            acks_from_old_validators: old_staged,
+            acks_needed_from_old_validators: old_needed,
         } = self;
         write!(
             f,

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     EquivocationEvidence, Member, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId, Zone,
-    registry_api::{NodeSymptom, SymptomCode},
+    registry_api::{NodeVotingFault, VotingFaultCode},
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,14 +20,14 @@ pub struct Equivocation {
 
 impl Equivocation {
     /// Returns the symptom that the status shows for the validator.
-    pub fn symptom(&self, known_since: Now, now: Now) -> NodeSymptom {
-        NodeSymptom {
-            code: SymptomCode::Equivocating,
-            text: format!(
+    pub fn symptom(&self, known_since: Now, now: Now) -> NodeVotingFault {
+        NodeVotingFault {
+            code: VotingFaultCode::Equivocating,
+            description: format!(
                 "{}; its key is stolen or in use twice, and is banned from voting: stop the node and give it a new data directory",
                 self.evidence
             ),
-            height: self.evidence.height(),
+            last_vote_or_equivocation_height: self.evidence.height(),
             last_vote_age_ms: now.saturating_sub(known_since).as_millis() as u64,
             reporters: vec![self.reporter.clone()],
         }
@@ -55,34 +55,34 @@ impl NodeRecord {
             public_key: member.public_key,
             volume_id: member.volume_id,
             incarnation: 0,
-            process: ProcessId([0; 16]),
+            process_id: ProcessId([0; 16]),
             last_registration_counter: 0,
             requested_first_genesis_seat: false,
-            observer: false,
-            addresses: Vec::new(),
+            is_observer: false,
+            p2p_addresses: Vec::new(),
             http_url: String::new(),
             rpc_url: String::new(),
             software_version: String::new(),
             zone: None,
-            versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::default(),
             registered_ms: 0,
             superseded_by: None,
             // Assume an instance with the same label. The node's registration corrects this.
-            instance: Some(member.node_id.clone()),
+            instance_label: Some(member.node_id.clone()),
             approval: SeatApproval::Undecided,
-            leaving: None,
+            requested_departure: None,
             requested_label: None,
             admitted_by_endorsement: false,
             is_archive_node: false,
             keeps_all_blocks: false,
-            full_copy_bytes: 0,
-            growth: None,
+            full_history_data_bytes: 0,
+            disk_growth: None,
         }
     }
 
     /// Returns the host of each address.
     pub fn hosts(&self) -> impl Iterator<Item = String> {
-        self.addresses
+        self.p2p_addresses
             .iter()
             .filter_map(|address| Some(parse_address(address)?.0))
     }
@@ -90,7 +90,7 @@ impl NodeRecord {
     /// Returns the full libp2p addresses, with `/p2p/…`.
     pub fn multiaddrs(&self) -> Vec<String> {
         let peer_id = self.public_key.peer_id();
-        self.addresses
+        self.p2p_addresses
             .iter()
             .map(|address| format!("{address}/p2p/{peer_id}"))
             .collect()
@@ -140,7 +140,8 @@ pub struct NodeRecord {
     /// How often the data directory has been started.
     pub incarnation: u64,
     /// The node's process that registered last.
-    pub process: ProcessId,
+    #[serde(rename = "process")]
+    pub process_id: ProcessId,
     /// The request counter of the last registration that was stored.
     #[serde(rename = "counter")]
     pub last_registration_counter: u64,
@@ -148,9 +149,11 @@ pub struct NodeRecord {
     #[serde(rename = "is_leader")]
     pub requested_first_genesis_seat: bool,
     /// Whether the node is an observer, which never becomes a validator.
-    pub observer: bool,
+    #[serde(rename = "observer")]
+    pub is_observer: bool,
     /// libp2p addresses without `/p2p/…`.
-    pub addresses: Vec<String>,
+    #[serde(rename = "addresses")]
+    pub p2p_addresses: Vec<String>,
     /// URL of the node's read-only HTTP API.
     pub http_url: String,
     /// URL of the node's JSON-RPC API.
@@ -162,15 +165,16 @@ pub struct NodeRecord {
     #[serde(default)]
     pub zone: Option<Zone>,
     /// The protocol versions and data formats that the node's program supports.
-    #[serde(default)]
-    pub versions: SupportedVersions,
+    #[serde(rename = "versions", default)]
+    pub supported_versions: SupportedVersions,
     /// Time of the registration, in milliseconds since 1970.
     pub registered_ms: u64,
     /// The label of the key that superseded this one, if there is one.
     pub superseded_by: Option<NodeId>,
     /// Label of the runtime's instance that runs the node, as proved by that instance's token. It
     /// differs from the node's label after the data was wiped, because a new key gets a new label.
-    pub instance: Option<NodeId>,
+    #[serde(rename = "instance")]
+    pub instance_label: Option<NodeId>,
     /// The operator's decision on whether the node may become a validator.
     #[serde(default, rename = "standing")]
     pub approval: SeatApproval,
@@ -182,8 +186,8 @@ pub struct NodeRecord {
     )]
     pub admitted_by_endorsement: bool,
     /// Set when the operator drains or deletes the node.
-    #[serde(default)]
-    pub leaving: Option<DepartureKind>,
+    #[serde(rename = "leaving", default)]
+    pub requested_departure: Option<DepartureKind>,
     /// The label that the node first asked for, if an earlier key already had it. That happens when
     /// a machine is rebuilt or a key is rotated. Having asked for a label confers no right.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -197,12 +201,12 @@ pub struct NodeRecord {
     pub keeps_all_blocks: bool,
     /// Approximate size of the node's data if it is a full copy, or 0 if that is unknown. It is
     /// needed to choose a successor while the node is down.
-    #[serde(default)]
-    pub full_copy_bytes: u64,
+    #[serde(rename = "full_copy_bytes", default)]
+    pub full_history_data_bytes: u64,
     /// The recent growth of the node's disk. It is stored because a registry that has just started
     /// has no measurements of its own.
-    #[serde(default)]
-    pub growth: Option<DiskGrowth>,
+    #[serde(rename = "growth", default)]
+    pub disk_growth: Option<DiskGrowth>,
 }
 
 /// The two ways in which an operator takes a node out of the network.
@@ -219,7 +223,7 @@ pub enum DepartureKind {
 /// The last replacement of a running validator whose votes did not reach the others. It is stored
 /// to limit how often that is done, and to notice when the successor has the same problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UndeliveredVotesSwap {
+pub struct UnheardValidatorReplacement {
     /// Key of the replaced validator.
     pub replaced: PublicKey,
     /// How often the replaced validator's data directory had been started by then.

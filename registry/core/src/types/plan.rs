@@ -529,7 +529,7 @@ pub struct RecoveryProgress {
     /// If survivors are locked on a block with a planned record, the validators in that record. The
     /// recovery must fill their seats.
     #[serde(skip)]
-    pub locked_record_members: Vec<PublicKey>,
+    pub members_of_record_in_locked_block: Vec<PublicKey>,
 }
 
 impl PlanWaitReason {

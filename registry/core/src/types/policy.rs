@@ -4,7 +4,7 @@
 //! how severe it is, when it raises which alert, and whether it fails `axolotl status --check`.
 //! Each enum of conditions declares the policies of its variants, next to their messages.
 
-use axolotl_common::registry_api::{CheckLevel, CodedNotice, Notice, Severity};
+use axolotl_common::registry_api::{CodedNotice, Notice, Severity, StatusCheckStrictness};
 
 /// Default time for which a condition must last before it alerts. After the registry starts, it
 /// takes a few heartbeats until validators count as healthy, and that must not raise an alert.
@@ -18,7 +18,7 @@ pub struct AlertPolicy {
     /// How long the condition must last before it alerts, in seconds.
     pub alert_delay_s: u64,
     /// The least strict mode of `axolotl status --check` that the condition fails.
-    pub lowest_failing_check_level: Option<CheckLevel>,
+    pub fails_status_check_from: Option<StatusCheckStrictness>,
     /// The name of the Prometheus alert, which is also the title of its section in the runbooks.
     pub prometheus_alert_name: Option<&'static str>,
 }
@@ -28,7 +28,7 @@ impl AlertPolicy {
     pub(crate) const INFO: Self = Self {
         severity: Severity::Info,
         alert_delay_s: DEFAULT_DELAY_S,
-        lowest_failing_check_level: None,
+        fails_status_check_from: None,
         prometheus_alert_name: None,
     };
 
@@ -60,7 +60,7 @@ impl AlertPolicy {
     /// Makes the condition fail both the ordinary and the strict status check.
     pub(crate) const fn fails_check(self) -> Self {
         Self {
-            lowest_failing_check_level: Some(CheckLevel::Check),
+            fails_status_check_from: Some(StatusCheckStrictness::Check),
             ..self
         }
     }
@@ -68,7 +68,7 @@ impl AlertPolicy {
     /// Makes the condition fail only the strict status check.
     pub(crate) const fn fails_strict(self) -> Self {
         Self {
-            lowest_failing_check_level: Some(CheckLevel::Strict),
+            fails_status_check_from: Some(StatusCheckStrictness::Strict),
             ..self
         }
     }

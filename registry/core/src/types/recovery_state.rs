@@ -27,24 +27,26 @@ pub struct RecoveryIntent {
     /// Ballot of the attempt.
     pub ballot: Ballot,
     /// All epochs up to this one are to be sealed.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub seal_through_epoch: Epoch,
     /// Whether validators were ordered to seal, so that some of them may have sealed.
     #[serde(rename = "sealing")]
     pub has_ordered_seal: bool,
     /// Whether a quorum seems to be back, so that the validators are being asked whether they have
     /// sealed. If a quorum has not, the attempt is abandoned.
     #[serde(rename = "asking")]
-    pub is_counting_unsealed: bool,
+    pub is_checking_for_unsealed_quorum: bool,
     /// Whether the operator trusts the survivors, although they are fewer than `RECOVERY_TRUST`
     /// requires.
     #[serde(rename = "consent")]
-    pub trusts_survivors: bool,
+    pub assumes_honest_survivors: bool,
     /// Whether the operator accepts that final blocks may be lost.
     #[serde(rename = "forced")]
     pub accepts_block_loss: bool,
     /// Whether this is a takeover. A draft that was staged for an earlier registry is then used
     /// unchanged.
-    pub take_over: bool,
+    #[serde(rename = "take_over")]
+    pub is_takeover: bool,
 }
 
 /// Where a store comes from. Only a registry with the chain's own store may seal, replace or delete
@@ -75,20 +77,21 @@ impl StoreProvenance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryBallotState {
     /// The recovery attempt in progress.
-    pub intent: Option<RecoveryIntent>,
+    #[serde(rename = "intent")]
+    pub current_attempt: Option<RecoveryIntent>,
     /// The highest ballot of each registry start that is known to have opened one.
     #[serde(rename = "ballots")]
     pub highest_per_registry_start: Vec<Ballot>,
     /// The epoch up to which validators may have sealed for an attempt that was then abandoned.
     /// They can vote again only once a higher epoch is in force.
     #[serde(rename = "heal_above")]
-    pub abandoned_seal_epoch: Option<Epoch>,
+    pub seal_epoch_of_abandoned_attempt: Option<Epoch>,
     /// Approvals of a data loss by the holders of offline keys. They go into the recovery's record.
     #[serde(rename = "approvals", default)]
     pub data_loss_approvals: Vec<Approval>,
     /// Where the store comes from.
-    #[serde(default)]
-    pub provenance: StoreProvenance,
+    #[serde(rename = "provenance", default)]
+    pub store_provenance: StoreProvenance,
     /// Whether the store counts as restored because it was found to have lost writes.
     #[serde(
         rename = "lost_writes",
@@ -106,7 +109,7 @@ impl RecoveryBallotState {
 
     /// Returns whether `ballot` was opened with this store, or was learned in a takeover.
     pub fn knows(&self, ballot: &Ballot) -> bool {
-        self.highest_ballot_of(ballot.start)
+        self.highest_ballot_of(ballot.registry_start)
             .is_some_and(|highest| ballot <= highest)
     }
 
@@ -115,7 +118,7 @@ impl RecoveryBallotState {
         let of_same_start = self
             .highest_per_registry_start
             .iter_mut()
-            .find(|known| known.start == ballot.start);
+            .find(|known| known.registry_start == ballot.registry_start);
         match of_same_start {
             Some(known) => *known = (*known).max(ballot),
             None => self.highest_per_registry_start.push(ballot),
@@ -128,7 +131,7 @@ impl RecoveryBallotState {
             .highest_ballot_of(start)
             .map_or(0, |ballot| ballot.attempt);
         Ballot {
-            start,
+            registry_start: start,
             attempt: last_attempt + 1,
         }
     }
@@ -136,7 +139,7 @@ impl RecoveryBallotState {
     fn highest_ballot_of(&self, start: RegistryStart) -> Option<&Ballot> {
         self.highest_per_registry_start
             .iter()
-            .filter(|ballot| ballot.start == start)
+            .filter(|ballot| ballot.registry_start == start)
             .max()
     }
 
@@ -144,7 +147,7 @@ impl RecoveryBallotState {
     pub fn with_intent(&self, intent: RecoveryIntent) -> Self {
         let mut state = self.clone();
         state.record_ballot(intent.ballot);
-        state.intent = Some(intent);
+        state.current_attempt = Some(intent);
         state
     }
 
@@ -152,8 +155,8 @@ impl RecoveryBallotState {
     /// if that start opened it.
     pub fn without_start(&self, start: RegistryStart) -> Self {
         let has_open_attempt = self
-            .intent
-            .is_some_and(|intent| intent.ballot.start == start);
+            .current_attempt
+            .is_some_and(|intent| intent.ballot.registry_start == start);
         let mut state = if has_open_attempt {
             self.without_intent()
         } else {
@@ -161,14 +164,14 @@ impl RecoveryBallotState {
         };
         state
             .highest_per_registry_start
-            .retain(|ballot| ballot.start != start);
+            .retain(|ballot| ballot.registry_start != start);
         state
     }
 
     /// Returns a copy without the attempt in progress, and without the approvals for it.
     pub fn without_intent(&self) -> Self {
         Self {
-            intent: None,
+            current_attempt: None,
             data_loss_approvals: Vec::new(),
             ..self.clone()
         }

@@ -530,7 +530,7 @@ pub enum RequestFieldFault {
 /// How the label of a node was chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
-pub enum LabelOrigin {
+pub enum NodeLabelAssignment {
     /// The node was already registered, and keeps its label.
     #[serde(rename = "back")]
     Unchanged,
@@ -574,7 +574,7 @@ pub enum LabelOrigin {
     },
 }
 
-impl fmt::Display for LabelOrigin {
+impl fmt::Display for NodeLabelAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unchanged => f.write_str("welcome back"),

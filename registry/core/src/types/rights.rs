@@ -50,7 +50,8 @@ pub struct ValidatorToken {
     /// The token, without its secret.
     pub id: TokenId,
     /// The only key that may use the token, if the operator named one.
-    pub key: Option<PublicKey>,
+    #[serde(rename = "key")]
+    pub bound_node_key: Option<PublicKey>,
     /// When the token expires if no key has used it, in milliseconds since 1970.
     pub expires_ms: u64,
     /// The key that used the token.
@@ -61,7 +62,7 @@ impl ValidatorToken {
     /// Returns whether `key` may register with this token. The key that has used the token may use
     /// it again at any time, since the response to its registration may have been lost.
     pub(crate) fn admits(&self, key: &PublicKey, wall_ms: u64) -> bool {
-        let is_key_allowed = self.key.is_none_or(|only_key| only_key == *key);
+        let is_key_allowed = self.bound_node_key.is_none_or(|only_key| only_key == *key);
         match self.used_by {
             Some(user) => user == *key,
             None => is_key_allowed && !self.has_expired(wall_ms),
@@ -85,13 +86,13 @@ mod tests {
         let (one, two) = (PublicKey([1; 32]), PublicKey([2; 32]));
         let token = ValidatorToken {
             id: TokenId::Issued([7; 8]),
-            key: None,
+            bound_node_key: None,
             expires_ms: 1_000,
             used_by: None,
         };
         assert!(token.admits(&one, 999) && !token.admits(&one, 1_000));
         let bound = ValidatorToken {
-            key: Some(one),
+            bound_node_key: Some(one),
             ..token.clone()
         };
         assert!(bound.admits(&one, 0) && !bound.admits(&two, 0));

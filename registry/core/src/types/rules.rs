@@ -30,7 +30,7 @@ pub struct ClusterRules {
     pub timings: Timings,
     /// How long the registry waits for another tool to start the nodes of the genesis, before it
     /// starts any itself. Zero where the registry starts them all.
-    pub genesis_timeout: Duration,
+    pub external_genesis_nodes_timeout: Duration,
     /// Whether a recovery assumes that the survivors of a lost quorum may lie.
     pub survivor_fault_model: FaultModel,
     /// Whether unknown keys may register without the join token.
@@ -43,13 +43,13 @@ pub struct ClusterRules {
     /// Keys that may become validators although the registry does not run their nodes.
     pub approved_validator_keys: BTreeSet<PublicKey>,
     /// How long the data of a replaced validator is kept.
-    pub replaced_data_ttl: Duration,
+    pub replaced_validator_data_ttl: Duration,
     /// When a backup is overdue.
     pub backups: BackupRules,
     /// The limits on the number of observers, and the load that each should carry.
     pub observers: ObserverRules,
     /// Bytes that the data of one node may take. The registry warns before they are used up.
-    pub node_disk_bytes: Option<u64>,
+    pub max_data_bytes_per_node: Option<u64>,
     /// Whether the runtime keeps the data of all its nodes on one disk.
     pub nodes_share_disk: bool,
     /// The period over which the growth of a disk is measured, to forecast when it is full.
@@ -77,16 +77,16 @@ impl ClusterRules {
             spare_nodes: 0,
             genesis_nodes: n,
             timings: Timings::PRODUCTION,
-            genesis_timeout: Duration::ZERO,
+            external_genesis_nodes_timeout: Duration::ZERO,
             survivor_fault_model: FaultModel::Crash,
             open_registration: false,
             exposes_plain_http: false,
             genesis_template_differences: None,
             approved_validator_keys: BTreeSet::new(),
-            replaced_data_ttl: Duration::from_secs(3_600),
+            replaced_validator_data_ttl: Duration::from_secs(3_600),
             backups: BackupRules::DEFAULT,
             observers: ObserverRules::default(),
-            node_disk_bytes: None,
+            max_data_bytes_per_node: None,
             nodes_share_disk: false,
             disk_forecast_window: Duration::from_secs(6 * 3_600),
             full_history_nodes: None,

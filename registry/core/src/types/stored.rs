@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::{
     endorsements::Endorsements,
     instance::StoredManagedNode,
-    node::{Equivocation, NodeRecord, UndeliveredVotesSwap},
+    node::{Equivocation, NodeRecord, UnheardValidatorReplacement},
     recovery_state::{DurableRecoveryState, RecoveryBallotState},
     rights::ValidatorToken,
 };
@@ -40,7 +40,8 @@ pub struct StoredGenesis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash: Option<Hash>,
     /// The record of epoch 0.
-    pub record: SignedRecord,
+    #[serde(rename = "record")]
+    pub genesis_epoch_record: SignedRecord,
 }
 
 impl StoredGenesis {
@@ -109,7 +110,8 @@ pub struct EpochEnd {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRegistryStart {
     /// Grows by one with each start.
-    pub counter: u64,
+    #[serde(rename = "counter")]
+    pub start_number: u64,
     /// A random ID, which distinguishes starts with the same counter on two copies of a store.
     pub id: StartId,
     /// Time of the start in milliseconds since 1970, which is later than that of every earlier
@@ -121,7 +123,7 @@ impl StoredRegistryStart {
     /// Returns the start in the form that nodes receive.
     pub fn start(&self) -> RegistryStart {
         RegistryStart {
-            start_number: self.counter,
+            start_number: self.start_number,
             id: self.id,
         }
     }
@@ -158,7 +160,7 @@ pub enum StoreWrite {
     /// Adds the evidence that a validator has equivocated.
     Equivocation(Box<Equivocation>),
     /// Sets the last replacement of a running validator whose votes were lost.
-    LostVotesSwap(UndeliveredVotesSwap),
+    LostVotesSwap(UnheardValidatorReplacement),
     /// Sets the highest number ever assigned to a node.
     HighestNumber(u64),
     /// Replaces the join token, with which any node may connect.
@@ -248,13 +250,13 @@ pub enum StoreWriteRefusal {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoreContents {
     /// The authority's public key, as of the first start.
-    pub authority: Option<PublicKey>,
+    pub authority_key: Option<PublicKey>,
     /// Every registry start on this store, and those of the registries that it took over from.
     pub registry_starts: BTreeMap<RegistryStart, StoredRegistryStart>,
     /// Registered nodes.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Nodes that the registry starts and stops.
-    pub managed: BTreeMap<NodeId, StoredManagedNode>,
+    pub managed_nodes: BTreeMap<NodeId, StoredManagedNode>,
     /// The genesis, once formed.
     pub genesis: Option<StoredGenesis>,
     /// Hash of a genesis that a node has reported although this store has none.
@@ -262,7 +264,7 @@ pub struct StoreContents {
     /// Signed epoch records after the genesis.
     pub epoch_records: BTreeMap<Epoch, SignedRecord>,
     /// The epoch in force and the pending epoch.
-    pub epoch: StoredEpochState,
+    pub epoch_state: StoredEpochState,
     /// The desired number of validators, if an operator set it.
     pub validator_target: Option<StoredValidatorTarget>,
     /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
@@ -282,16 +284,16 @@ pub struct StoreContents {
     /// The evidence against validators that have equivocated.
     pub equivocations: BTreeMap<PublicKey, Equivocation>,
     /// The last replacement of a running validator whose votes were lost.
-    pub last_undelivered_votes_swap: Option<UndeliveredVotesSwap>,
+    pub last_unheard_validator_replacement: Option<UnheardValidatorReplacement>,
     /// The number of observers that an operator has requested.
     pub requested_observers: usize,
     /// The blocks that are known to be lost.
-    pub accepted_loss: AcceptedLoss,
+    pub accepted_block_loss: AcceptedLoss,
     /// How much history each node is meant to keep. It is absent until a node has reported that to
     /// a registry of release 0.7 or later.
-    pub history_floor: Option<StoredFloor>,
+    pub block_retention_floor: Option<StoredFloor>,
     /// Which node releases the registry's settings have named.
-    pub seen_releases: Option<SeenReleases>,
+    pub configured_node_releases: Option<SeenReleases>,
     /// The newest verified backups.
     pub newest_backups: Option<NewestBackups>,
     /// What the owners of the seats have signed about their nodes.
@@ -303,7 +305,7 @@ pub struct StoreContents {
     /// The certificate of the highest block that is known to be final.
     pub highest_certificate: Option<HighestCertificate>,
     /// The highest known certificate of each epoch that has ended.
-    pub epoch_ends: BTreeMap<Epoch, EpochEnd>,
+    pub epoch_end_certificates: BTreeMap<Epoch, EpochEnd>,
 }
 
 impl StoreContents {
@@ -317,7 +319,7 @@ impl StoreContents {
             .max();
         let latest_ms = self.registry_starts.values().map(|start| start.at_ms).max();
         StoredRegistryStart {
-            counter: highest_counter.unwrap_or_default() + 1,
+            start_number: highest_counter.unwrap_or_default() + 1,
             id,
             at_ms: at_ms.max(latest_ms.unwrap_or_default() + 1),
         }
@@ -342,7 +344,7 @@ impl StoreContents {
             StoreWrite::Start(start) => {
                 self.registry_starts.insert(start.start(), start.clone());
             }
-            StoreWrite::Authority(key) => put_once("authority", &mut self.authority, *key)?,
+            StoreWrite::Authority(key) => put_once("authority", &mut self.authority_key, *key)?,
             StoreWrite::Genesis(genesis) => {
                 put_once("genesis", &mut self.genesis, (**genesis).clone())?;
             }
@@ -357,14 +359,15 @@ impl StoreContents {
             }
             StoreWrite::ManagedNodes(records) => {
                 for record in records {
-                    self.managed.insert(record.label.clone(), record.clone());
+                    self.managed_nodes
+                        .insert(record.label.clone(), record.clone());
                 }
             }
             StoreWrite::ForgetNode {
                 managed_node_label: managed,
                 node,
             } => {
-                self.managed.remove(managed);
+                self.managed_nodes.remove(managed);
                 if let Some(node) = node {
                     self.nodes.remove(node);
                 }
@@ -381,7 +384,7 @@ impl StoreContents {
                 self.equivocations.insert(key, (**equivocation).clone());
             }
             StoreWrite::LostVotesSwap(swap) => {
-                self.last_undelivered_votes_swap = Some(swap.clone());
+                self.last_unheard_validator_replacement = Some(swap.clone());
             }
             StoreWrite::HighestNumber(number) => self.highest_node_number = *number,
 
@@ -399,26 +402,29 @@ impl StoreContents {
             // Scaling, history, backups, upgrades and maintenance.
             StoreWrite::ValidatorTarget(target) => self.validator_target = Some(*target),
             StoreWrite::Observers(requested) => self.requested_observers = *requested,
-            StoreWrite::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
-            StoreWrite::HistoryFloor(floor) => self.history_floor = Some(floor.clone()),
+            StoreWrite::AcceptedLoss(loss) => self.accepted_block_loss.clone_from(loss),
+            StoreWrite::HistoryFloor(floor) => self.block_retention_floor = Some(floor.clone()),
             StoreWrite::Backup(backups) => self.newest_backups = Some(backups.clone()),
-            StoreWrite::SeenReleases(releases) => self.seen_releases = Some(releases.clone()),
+            StoreWrite::SeenReleases(releases) => {
+                self.configured_node_releases = Some(releases.clone());
+            }
             StoreWrite::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
             StoreWrite::Maintenance(reservation) => self.zone_maintenance.clone_from(reservation),
 
             // Certificates and epoch records.
             StoreWrite::EpochEnd(end) => {
-                self.epoch_ends.insert(end.certificate.epoch, end.clone());
+                self.epoch_end_certificates
+                    .insert(end.certificate.epoch, end.clone());
             }
             StoreWrite::HighestCertificate(highest) => {
                 self.highest_certificate = Some(highest.clone());
             }
-            StoreWrite::Epoch(epoch) => self.epoch = *epoch,
+            StoreWrite::Epoch(epoch) => self.epoch_state = *epoch,
             StoreWrite::Record { signed, epoch } => self.put_new_record(signed, *epoch)?,
             StoreWrite::LearnedRecord { signed, epoch } => {
                 self.epoch_records
                     .insert(signed.record.number, (**signed).clone());
-                self.epoch = *epoch;
+                self.epoch_state = *epoch;
             }
             StoreWrite::Signature(signed) => {
                 self.epoch_records
@@ -471,7 +477,7 @@ impl StoreContents {
         }
 
         self.epoch_records.insert(number, signed.clone());
-        self.epoch = epoch;
+        self.epoch_state = epoch;
         Ok(())
     }
 }

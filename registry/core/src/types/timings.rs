@@ -14,9 +14,9 @@ pub struct Timings {
     pub peer_report_ttl: Duration,
     /// How long the quorum must be missing before a recovery writes anything. This gives crashed
     /// nodes time to be restarted.
-    pub quorum_loss_grace: Duration,
+    pub recovery_delay_after_quorum_loss: Duration,
     /// How long a node must have been reachable without interruption to count in a recovery.
-    pub min_reachable_time: Duration,
+    pub min_reachable_time_for_recovery: Duration,
 }
 
 impl Timings {
@@ -25,8 +25,8 @@ impl Timings {
         heartbeat_interval: Duration::from_secs(5),
         unhealthy_after: Duration::from_secs(15),
         peer_report_ttl: Duration::from_secs(10),
-        quorum_loss_grace: Duration::from_secs(5),
-        min_reachable_time: Duration::from_secs(10),
+        recovery_delay_after_quorum_loss: Duration::from_secs(5),
+        min_reachable_time_for_recovery: Duration::from_secs(10),
     };
 
     /// Shortens all timers by one factor, which preserves the order in which they expire.
@@ -36,8 +36,8 @@ impl Timings {
             heartbeat_interval: self.heartbeat_interval / divisor,
             unhealthy_after: self.unhealthy_after / divisor,
             peer_report_ttl: self.peer_report_ttl / divisor,
-            quorum_loss_grace: self.quorum_loss_grace / divisor,
-            min_reachable_time: self.min_reachable_time / divisor,
+            recovery_delay_after_quorum_loss: self.recovery_delay_after_quorum_loss / divisor,
+            min_reachable_time_for_recovery: self.min_reachable_time_for_recovery / divisor,
         }
     }
 }

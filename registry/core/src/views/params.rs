@@ -15,15 +15,15 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
-        let delay = chain.document.axolotl().change_delay();
+        let delay = chain.genesis_document.axolotl().change_delay();
         let needs_owners = deciding_owners(&chain.validators, record).is_some();
         PendingParams {
             epoch: record.number,
-            record_hash: record.hash(&chain.document.chain()),
+            record_hash: record.hash(&chain.genesis_document.chain()),
             needs_owner_approval: needs_owners,
             needs_approval: needs_owners
                 || (change.needs_approval() && chain.authorities().offline_keys.is_some()),
-            unapproved_delay_s: if is_immediate { 0 } else { delay.as_secs() },
+            delay_without_approval_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
         }
     });
@@ -31,11 +31,11 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         Some(pending) => schedule.with_change_unchecked(&pending.change, head),
         None => schedule,
     };
-    let warnings = GenesisOnlyParams::from(&chain.document).warnings(&last.newest());
+    let warnings = GenesisOnlyParams::from(&chain.genesis_document).warnings(&last.newest());
     ParamsStatus {
         in_force: schedule.in_force,
-        next: schedule.next,
-        pending,
+        scheduled_params: schedule.scheduled_params,
+        pending_record: pending,
         last_change_epoch: chain.last_params_epoch,
         warnings: warnings.iter().map(Notice::from).collect(),
     }

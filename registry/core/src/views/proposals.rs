@@ -61,8 +61,8 @@ fn status(
     proposal: &TrackedGovernanceProposal<'_>,
     now: Now,
 ) -> GovernanceProposalStatus {
-    let reference = chain.document.chain();
-    let record = proposal.signed.record.hash(&reference);
+    let reference = chain.genesis_document.chain();
+    let record = proposal.signed_record.record.hash(&reference);
     let (stage, waits_for) = match proposal.outcome {
         GovernanceProposalOutcome::Open => {
             let why = objection(state, chain, record, now);
@@ -105,7 +105,7 @@ fn status(
             &reference,
             chain.authorities().offline_keys.as_ref(),
             proposal.preceding_validator_set,
-            proposal.signed,
+            proposal.signed_record,
         ),
         waits_for,
     }
@@ -118,12 +118,12 @@ fn progress(
     objection: Option<&Notice>,
 ) -> GovernanceProposalState {
     let owners_decide = open.preceding_validator_set.ownership().is_some()
-        && deciding_owners(open.preceding_validator_set, &open.signed.record).is_some();
+        && deciding_owners(open.preceding_validator_set, &open.signed_record.record).is_some();
     let offline = || {
         chain.authorities().offline_keys_approve(
-            &chain.document.chain(),
+            &chain.genesis_document.chain(),
             &ApprovableDecision::Record { hash },
-            &open.signed.approvals,
+            &open.signed_record.approvals,
         )
     };
     let is_approved = !open.lacks_owner_approvals() && (owners_decide || offline() != Some(false));
@@ -158,7 +158,7 @@ fn objection<'a>(
             .last_heartbeat
             .as_ref()?;
         let report = beat
-            .proposal
+            .pending_governance_proposal
             .as_ref()
             .filter(|report| report.record_hash == record && state.rules.is_recent(*at, now))?;
         Some((*at, report.waits_for.as_ref()?))

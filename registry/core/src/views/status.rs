@@ -49,7 +49,7 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
         phase: upgrade.phase,
         upgraded_count: wanted.iter().filter(runs).count(),
         managed_node_count: wanted.len(),
-        node: upgrade.turn.clone(),
+        node_being_upgraded: upgrade.turn.clone(),
         fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
             message: format!("{node}: {why}"),
             ..Notice::from(why)
@@ -95,8 +95,11 @@ fn node_status(
     now: Now,
 ) -> NodeStatus {
     let record = &node.record;
-    let silence = state.conduct.silences().get(&record.public_key);
-    let proven = state.conduct.equivocations().get(&record.public_key);
+    let silence = state.validator_conduct.silences().get(&record.public_key);
+    let proven = state
+        .validator_conduct
+        .equivocations()
+        .get(&record.public_key);
     let symptom = match proven {
         Some((since, equivocation)) => Some(equivocation.symptom(*since, now)),
         None => silence.map(|silence| silence.symptom(now)),
@@ -121,20 +124,20 @@ fn node_status(
         id: record.label.clone(),
         address,
         port,
-        is_leader: state.conduct.leader() == Some(&record.label),
+        is_leader: state.validator_conduct.leader() == Some(&record.label),
         is_healthy: verdict.state == NodeState::Healthy,
         last_seen: rfc3339(node.volatile.last_seen_wall_ms),
         height: beat.map(|beat| beat.height).unwrap_or_default(),
         tx_pool_size: beat.map(|beat| beat.tx_pool_size).unwrap_or_default(),
         tx_pool_queued: beat.map(|beat| beat.tx_pool_queued).unwrap_or_default(),
         peer_id: record.public_key.peer_id(),
-        addresses: record.addresses.clone(),
+        p2p_addresses: record.p2p_addresses.clone(),
         http_url: record.http_url.clone(),
         rpc_url: record.rpc_url.clone(),
         public_rpc_url: managed.and_then(|managed| managed.public_rpc_url(&record.rpc_url)),
         role,
-        approved: state.may_validate(record),
-        quarantined: frontier::is_quarantined(state, node),
+        is_approved_for_seat: state.may_validate(record),
+        is_excluded_from_gateways: frontier::is_quarantined(state, node),
         state: verdict.state,
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
@@ -148,22 +151,22 @@ fn node_status(
             }
         }),
         voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
-        catching_up: beat.and_then(|beat| beat.catching_up),
+        catch_up_progress: beat.and_then(|beat| beat.catch_up_progress),
         resources: beat.and_then(|beat| beat.resources),
         disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
         disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
         oldest_block: beat.map(|beat| beat.oldest_block).unwrap_or_default(),
         keeps_every_block: record.keeps_all_blocks,
-        symptom,
-        proposal_faults: proposal_faults(state, &record.public_key),
+        voting_fault: symptom,
+        block_proposal_faults: proposal_faults(state, &record.public_key),
         peer_count: beat.map(|beat| beat.peer_count).unwrap_or_default(),
         unreachable_validators: Vec::new(),
         incarnation: record.incarnation,
-        version: record.software_version.clone(),
+        software_version: record.software_version.clone(),
         zone: state.zone_of(record).cloned(),
-        versions: record.versions,
+        supported_versions: record.supported_versions,
         owner: owners::owner_of(state, &record.as_member()).cloned(),
-        managed: managed.is_some(),
+        is_managed_by_registry: managed.is_some(),
         runtime: managed.and_then(instance_info),
     }
 }
@@ -174,7 +177,7 @@ fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ReportedBlock
     let others = members.filter(|member| member.public_key != *key);
     let mut shown = ReportedBlockProposalFaults {
         invalid_blocks: 0,
-        not_in_time: 0,
+        blocks_not_executed_in_time: 0,
         withheld_blocks: 0,
         reporters: Vec::new(),
     };
@@ -182,18 +185,20 @@ fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ReportedBlock
         let Some((_, beat)) = &node.volatile.last_heartbeat else {
             continue;
         };
-        let mut reports = beat.proposal_faults.iter();
+        let mut reports = beat.block_proposal_faults.iter();
         let about = |report: &&BlockProposalFaultReport| {
             let counts = [
                 report.invalid_blocks,
-                report.not_in_time,
+                report.blocks_not_executed_in_time,
                 report.withheld_blocks,
             ];
             report.validator == *key && counts != [0; 3]
         };
         if let Some(report) = reports.find(about) {
             shown.invalid_blocks = shown.invalid_blocks.max(report.invalid_blocks);
-            shown.not_in_time = shown.not_in_time.max(report.not_in_time);
+            shown.blocks_not_executed_in_time = shown
+                .blocks_not_executed_in_time
+                .max(report.blocks_not_executed_in_time);
             shown.withheld_blocks = shown.withheld_blocks.max(report.withheld_blocks);
             shown.reporters.push(node.record.label.clone());
         }
@@ -217,38 +222,38 @@ fn unregistered_status(
         tx_pool_size: 0,
         tx_pool_queued: 0,
         peer_id: String::new(),
-        addresses: Vec::new(),
+        p2p_addresses: Vec::new(),
         http_url: String::new(),
         rpc_url: String::new(),
         public_rpc_url: None,
         role: match state.membership.chain() {
-            _ if managed.record.observer => Role::Observer,
+            _ if managed.record.is_observer => Role::Observer,
             Some(_) => Role::Learner,
             None => Role::Validator,
         },
-        approved: true,
-        quarantined: false,
+        is_approved_for_seat: true,
+        is_excluded_from_gateways: false,
         state: verdict.state,
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
         state_explanation: verdict.reason.as_ref().map(detail),
         voting: false,
-        catching_up: None,
+        catch_up_progress: None,
         resources: None,
         disk_full_in_s: None,
         disk_full_in_days: None,
         oldest_block: Height(0),
         keeps_every_block: false,
-        symptom: None,
-        proposal_faults: None,
+        voting_fault: None,
+        block_proposal_faults: None,
         peer_count: 0,
         unreachable_validators: Vec::new(),
         incarnation: 0,
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::default(),
         owner: None,
-        managed: true,
+        is_managed_by_registry: true,
         runtime: instance_info(managed),
     }
 }
@@ -312,22 +317,24 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
         consensus_possible: validators.is_some()
             && healthy_voters >= quorum
             && !cluster.kernel.chain_progress.is_halted(),
-        scale_threshold: cluster.kernel.rules.min_validators / 2 + 1,
+        majority_of_min_nodes: cluster.kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
         forks: cluster.kernel.membership.chain().map(|chain| {
             let next = cluster.kernel.head(now).next();
-            chain.forks.as_of(next, Fork::of_genesis(&chain.document))
+            chain
+                .forks
+                .as_of(next, Fork::of_genesis(&chain.genesis_document))
         }),
         params: (cluster.kernel.membership.chain())
             .map(|chain| Box::new(params(&cluster.kernel, chain, cluster.kernel.head(now)))),
-        origin: cluster.kernel.membership.origin(),
-        history_floor: floor::shown(cluster),
+        genesis_height: cluster.kernel.membership.origin(),
+        block_retention_floor: floor::shown(cluster),
         height: nodes
             .values()
             .map(|node| node.height)
             .fold(cluster.kernel.membership.origin().height(), Ord::max),
-        leader: cluster.kernel.conduct.leader().cloned(),
+        leader: cluster.kernel.validator_conduct.leader().cloned(),
         recovery: overview.recovery,
         registration_mode: if cluster.kernel.rules.open_registration {
             "open".to_owned()
@@ -338,27 +345,27 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .kernel
             .membership
             .chain()
-            .map(|chain| chain.document.hash()),
+            .map(|chain| chain.genesis_document.hash()),
         chain_id: cluster
             .kernel
             .membership
             .chain()
-            .map(|chain| chain.document.chain().id.0),
+            .map(|chain| chain.genesis_document.chain().id.0),
         authority: overview.authority,
         genesis_waits_for: forming::genesis_wait(&cluster.kernel)
             .as_ref()
             .map(Notice::from),
-        conditions: None,
+        health_conditions: None,
         warnings,
         planned_work: overview.plan,
         recent_decisions: overview.decisions,
-        kept_data: expiry::kept_shown(cluster, now),
+        removed_nodes_kept_data: expiry::kept_shown(cluster, now),
         observers,
         spares,
-        readiness: overview.readiness,
+        healing_readiness: overview.readiness,
         zones: overview.zones,
         owners,
-        proposals,
+        governance_proposals: proposals,
         fault_model: cluster
             .kernel
             .membership
@@ -366,9 +373,9 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .and_then(|owned| owned.fault_model()),
         upgrade: upgrade_shown(cluster),
         maintenance: overview.maintenance,
-        replicas: overview.replicas,
+        registry_replicas: overview.replicas,
         backup: cluster.backups.shown(),
-        archive: backups::archive_status(cluster, now),
+        backup_archive: backups::archive_status(cluster, now),
         nodes,
     }
 }
@@ -411,7 +418,7 @@ fn healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> 
         let label = state.nodes.labels().get(key);
         label
             .and_then(|label| nodes.get(label))
-            .is_some_and(|node| node.is_healthy && node.symptom.is_none())
+            .is_some_and(|node| node.is_healthy && node.voting_fault.is_none())
     };
     let members = chain.validators.members().iter();
     members.filter(|m| healthy(&m.public_key)).count()
@@ -420,5 +427,5 @@ fn healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> 
 fn instance_info(managed: &ManagedNode) -> Option<axolotl_common::registry_api::RuntimeInfo> {
     managed
         .running_instance()
-        .map(|instance| instance.info.clone())
+        .map(|instance| instance.runtime_info.clone())
 }

@@ -15,7 +15,7 @@ use crate::{
         upgrades::setting::Drift,
     },
     kernel::recovery::Recovery,
-    types::{effect::Moment, reason::RegistryFenceReason, replicas::ControlPlane},
+    types::{effect::ClockReadings, reason::RegistryFenceReason, replicas::ControlPlane},
 };
 
 /// What the warnings of `/status` are derived from.
@@ -29,7 +29,7 @@ pub(crate) struct WarningSources<'a> {
     pub(crate) backup_bytes: usize,
     /// Volumes that the runtime failed to expand, with its reasons.
     pub(crate) unexpanded: &'a [(NodeId, Notice)],
-    pub(crate) at: Moment,
+    pub(crate) at: ClockReadings,
 }
 
 impl WarningSources<'_> {
@@ -51,7 +51,7 @@ impl WarningSources<'_> {
     /// Returns the warning that a takeover is needed. That is not an obstacle, because nodes must
     /// reach the registry before it can take over.
     fn takeover_warning(&self) -> Option<Notice> {
-        let is_unconfirmed = self.cluster.kernel.provenance.is_unconfirmed();
+        let is_unconfirmed = self.cluster.kernel.store_provenance.is_unconfirmed();
         is_unconfirmed.then(|| Notice::from(&RegistryFenceReason::TakeOverNeeded))
     }
 

@@ -225,8 +225,8 @@ fn of_a_node_the_pod_that_takes_over_counts() {
         .map(|found| {
             (
                 found.instance.spawn_attempt,
-                found.origin,
-                found.ended.clone(),
+                found.created_by,
+                found.exit.clone(),
             )
         })
         .collect();
@@ -240,7 +240,7 @@ fn of_a_node_the_pod_that_takes_over_counts() {
     );
     let restored = json!({ "metadata": { "labels": { "node": "node1" } } });
     let found = instances(&[], &[serde_json::from_value(restored).unwrap()], "own");
-    assert_eq!(found[0].origin, InstanceOrigin::Registry);
+    assert_eq!(found[0].created_by, InstanceOrigin::Registry);
     let retired = made(
         &json!({ "labels": { "node": "node3", "role": "retired" } }),
         &json!({}),

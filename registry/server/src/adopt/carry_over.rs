@@ -58,7 +58,7 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
         StoreWrite::Nodes(tombstones(old, new, &mut highest)),
         StoreWrite::HighestNumber(highest),
         StoreWrite::Observers(old.requested_observers),
-        StoreWrite::AcceptedLoss(old.accepted_loss.clone()),
+        StoreWrite::AcceptedLoss(old.accepted_block_loss.clone()),
         StoreWrite::Endorsements(old.endorsements.clone()),
     ];
     if let Some(requested) = old.validator_target.filter(|_| keeps_target) {
@@ -67,7 +67,10 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
             ..requested
         }));
     }
-    let floor = old.history_floor.as_ref().map(StoredFloor::after_restart);
+    let floor = old
+        .block_retention_floor
+        .as_ref()
+        .map(StoredFloor::after_restart);
     writes.extend(floor.map(StoreWrite::HistoryFloor));
     writes.extend(old.join_token.clone().map(StoreWrite::JoinToken));
     let unused = old
@@ -83,7 +86,7 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
 /// Returns the highest number that a store has given to a node.
 fn highest_number(stored: &StoreContents) -> u64 {
     let nodes = stored.nodes.values().map(|node| node.node_number);
-    let managed = stored.managed.values().map(|node| node.node_number);
+    let managed = stored.managed_nodes.values().map(|node| node.node_number);
     nodes
         .chain(managed)
         .fold(stored.highest_node_number, u64::max)
@@ -105,9 +108,9 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
             member.node_id = NodeId::numbered(*highest);
         }
         records.push(NodeRecord {
-            instance: None,
+            instance_label: None,
             approval: lost.approval,
-            leaving: lost.leaving,
+            requested_departure: lost.requested_departure,
             admitted_by_endorsement: lost.admitted_by_endorsement,
             ..NodeRecord::of_member(&member, lost.node_number)
         });

@@ -161,7 +161,7 @@ fn several_engines_need_an_address_of_the_registry() {
     let config = read(&[&engines[..], &url].concat()).unwrap();
     let zones: Vec<String> = config.rules.zones.iter().map(ToString::to_string).collect();
     assert_eq!(zones, ["a", "b"]);
-    assert_eq!(config.rules.genesis_timeout, Duration::ZERO);
+    assert_eq!(config.rules.external_genesis_nodes_timeout, Duration::ZERO);
 }
 
 #[test]

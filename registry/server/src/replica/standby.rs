@@ -17,7 +17,7 @@ use axolotl_registry::{
     service::wall_ms,
     store::{Store, StoreError, shared::SharedTables},
 };
-use axolotl_registry_core::kernel::failover::{Revision, StoreWitness};
+use axolotl_registry_core::kernel::failover::{Revision, StoreRollbackWitness};
 use axolotl_service::{
     control_socket,
     http_client::{self, Trust, is_loopback},
@@ -133,7 +133,7 @@ impl Standby<'_> {
     }
 
     fn has_seen_store(&self) -> bool {
-        self.replica.witness.get() != StoreWitness::default()
+        self.replica.witness.get() != StoreRollbackWitness::default()
     }
 
     async fn poll(&mut self) -> anyhow::Result<Option<(Candidacy, Revision)>> {

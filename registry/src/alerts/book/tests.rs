@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     Epoch, Height, SupportedVersions,
     registry_api::{
-        ChainHalt, MaintenancePhase, MaintenanceStatus, NodeState, NodeStatus, NodeSymptom, Notice,
-        ObserverStatus, Role, SpareStatus, SymptomCode,
+        ChainHalt, MaintenancePhase, MaintenanceStatus, NodeState, NodeStatus, NodeVotingFault,
+        Notice, ObserverStatus, Role, SpareStatus, VotingFaultCode,
     },
 };
 use axolotl_registry_core::Warning;
@@ -14,7 +14,7 @@ use super::*;
 fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
     let id = NodeId::numbered(number);
     let status = NodeStatus {
-        quarantined: false,
+        is_excluded_from_gateways: false,
         owner: None,
         id: id.clone(),
         address: "127.0.0.1".to_owned(),
@@ -26,27 +26,27 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         tx_pool_size: 0,
         tx_pool_queued: 0,
         peer_id: String::new(),
-        addresses: Vec::new(),
+        p2p_addresses: Vec::new(),
         http_url: String::new(),
         rpc_url: String::new(),
         public_rpc_url: None,
         role: Role::Validator,
-        approved: true,
+        is_approved_for_seat: true,
         state,
         state_explanation: None,
         state_reason_code: None,
         state_reason_data: None,
         voting: state == NodeState::Healthy,
-        symptom: None,
-        proposal_faults: None,
+        voting_fault: None,
+        block_proposal_faults: None,
         peer_count: 3,
         unreachable_validators: Vec::new(),
         incarnation: 1,
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
-        managed: true,
-        catching_up: None,
+        supported_versions: SupportedVersions::default(),
+        is_managed_by_registry: true,
+        catch_up_progress: None,
         resources: None,
         disk_full_in_s: None,
         disk_full_in_days: None,
@@ -66,17 +66,17 @@ fn status(failed: u64) -> StatusResponse {
     let nodes: BTreeMap<_, _> = (1..=4).map(|n| node(n, state(n))).collect();
     StatusResponse {
         owners: Vec::new(),
-        proposals: Vec::new(),
+        governance_proposals: Vec::new(),
         fault_model: None,
-        history_floor: None,
-        origin: axolotl_common::Origin::ZERO,
+        block_retention_floor: None,
+        genesis_height: axolotl_common::Origin::ZERO,
         total_nodes: 4,
         healthy_nodes: 4 - failed as usize,
         min_nodes: 2,
         max_nodes: 10,
         target_nodes: 4,
         consensus_possible: failed < 2,
-        scale_threshold: 2,
+        majority_of_min_nodes: 2,
         quorum: 3,
         epoch: Epoch(1),
         forks: None,
@@ -90,19 +90,19 @@ fn status(failed: u64) -> StatusResponse {
         chain_id: Some(7_777),
         genesis_waits_for: None,
         warnings: Vec::new(),
-        conditions: None,
+        health_conditions: None,
         planned_work: Vec::new(),
         recent_decisions: Vec::new(),
-        kept_data: Vec::new(),
+        removed_nodes_kept_data: Vec::new(),
         observers: ObserverStatus::default(),
         spares: SpareStatus::default(),
-        readiness: Default::default(),
+        healing_readiness: Default::default(),
         zones: None,
         upgrade: None,
         maintenance: None,
-        replicas: Vec::new(),
+        registry_replicas: Vec::new(),
         backup: None,
-        archive: None,
+        backup_archive: None,
         nodes,
     }
 }
@@ -229,10 +229,10 @@ fn a_zone_that_fails_as_a_whole_is_one_alert() {
 fn a_validator_that_lies_is_critical() {
     let mut status = status(0);
     let liar = status.nodes.get_mut(&NodeId::numbered(2)).unwrap();
-    liar.symptom = Some(NodeSymptom {
-        code: SymptomCode::Equivocating,
-        text: "it signed two prevotes".to_owned(),
-        height: Height(7),
+    liar.voting_fault = Some(NodeVotingFault {
+        code: VotingFaultCode::Equivocating,
+        description: "it signed two prevotes".to_owned(),
+        last_vote_or_equivocation_height: Height(7),
         last_vote_age_ms: 10,
         reporters: Vec::new(),
     });
@@ -293,8 +293,8 @@ fn a_maintenance_excuses_its_own_nodes_only() {
 #[test]
 fn a_halt_is_one_alert_and_its_end_another() {
     let (mut book, mut halted) = (AlertBook::new(Severity::Warning), status(0));
-    halted.readiness.halted = Some(Box::new(ChainHalt {
-        height: Height(7),
+    halted.healing_readiness.chain_halt = Some(Box::new(ChainHalt {
+        last_block_height: Height(7),
         seconds_without_block: 20,
         advice: None,
     }));

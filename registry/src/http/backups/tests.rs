@@ -17,7 +17,7 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     let access = BackupAccess::new(BackupConfig::default());
     let ticket = SnapshotReadTicket {
         genesis_hash: Hash([7; 32]),
-        node: KeyPair::from_seed(&[1; 32]).public(),
+        readable_node_key: KeyPair::from_seed(&[1; 32]).public(),
         issued_ms: 1,
         includes_old_blocks: true,
         max_cpu_percent: DEFAULT_CPU_PERCENT,

@@ -68,7 +68,7 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
         };
         let children: Vec<Watched> = inner.watched.lock().values().cloned().collect();
         for child in children {
-            let RuntimeInfo::Process { pid } = child.instance.info else {
+            let RuntimeInfo::Process { pid } = child.instance.runtime_info else {
                 continue;
             };
             let used = proc_fs::resident_bytes(pid);

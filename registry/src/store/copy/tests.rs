@@ -26,17 +26,17 @@ fn filled(dir: &Path) -> Store {
         let start = stored.next_start(StartId([id; 16]), 5);
         store.write(&StoreWrite::Start(start.clone())).unwrap();
         let ballot = Ballot {
-            start: start.start(),
+            registry_start: start.start(),
             attempt: 1,
         };
         let ledger = stored.ballot_state.with_intent(RecoveryIntent {
             ballot,
-            epoch: axolotl_common::Epoch(0),
+            seal_through_epoch: axolotl_common::Epoch(0),
             has_ordered_seal: false,
-            is_counting_unsealed: false,
-            trusts_survivors: false,
+            is_checking_for_unsealed_quorum: false,
+            assumes_honest_survivors: false,
             accepts_block_loss: false,
-            take_over: false,
+            is_takeover: false,
         });
         store.write(&StoreWrite::BallotState(ledger)).unwrap();
     }
@@ -57,7 +57,7 @@ fn a_copy_lacks_the_newest_start_only() {
     let mut expected = store.load().unwrap();
     let (newest, _) = expected.registry_starts.pop_last().unwrap();
     expected.ballot_state = expected.ballot_state.without_start(newest);
-    assert_eq!(expected.ballot_state.intent, None);
+    assert_eq!(expected.ballot_state.current_attempt, None);
     assert_eq!(expected.ballot_state.highest_per_registry_start.len(), 1);
     let restored = reopened(&to);
     assert_eq!(restored.load().unwrap(), expected);

@@ -45,11 +45,14 @@ fn a_migration_that_is_cut_anywhere_loses_nothing() {
     let (stored, events, id) = &expected;
     assert_eq!(id, "40664e45216ce996");
     assert_eq!(
-        (stored.epoch.in_force, stored.epoch_records.len()),
+        (stored.epoch_state.in_force, stored.epoch_records.len()),
         (Epoch(1), 1)
     );
     assert_eq!(events.last().unwrap().id, 4_294_967_356);
-    let instances = stored.nodes.values().map(|node| node.instance.clone());
+    let instances = stored
+        .nodes
+        .values()
+        .map(|node| node.instance_label.clone());
     assert!(instances.eq([1, 2, 3, 5].map(|n| Some(NodeId::numbered(n)))));
 
     // sled appends, so a crash leaves a prefix of its log. Every record is longer than the step.
@@ -87,15 +90,15 @@ fn operations_in_progress_keep_their_meaning() {
 
     let stored = store.prepare().unwrap().load().unwrap();
     let node = |number| &stored.nodes[&NodeId::numbered(number)];
-    let managed = |number| &stored.managed[&NodeId::numbered(number)];
-    assert_eq!(node(1).leaving, Some(DepartureKind::Drain));
-    assert_eq!(managed(1).stopped, Some(DeliberateStop::Drained));
+    let managed = |number| &stored.managed_nodes[&NodeId::numbered(number)];
+    assert_eq!(node(1).requested_departure, Some(DepartureKind::Drain));
+    assert_eq!(managed(1).deliberate_stop, Some(DeliberateStop::Drained));
     assert_eq!(
-        managed(2).removing,
+        managed(2).removal_reason,
         Some(RemovalReason::Stopped(DeliberateStop::Removed))
     );
-    assert_eq!(node(5).instance, Some(NodeId::numbered(2)));
-    assert_eq!(node(3).instance, None);
+    assert_eq!(node(5).instance_label, Some(NodeId::numbered(2)));
+    assert_eq!(node(3).instance_label, None);
 }
 
 #[test]

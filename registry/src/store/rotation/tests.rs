@@ -40,8 +40,8 @@ fn document() -> GenesisDocument {
 
 fn appointment(seed: u8, generation: u64) -> Appointment {
     let mut new = Appointment {
-        generation,
-        key: key(seed).public(),
+        authority_generation: generation,
+        authority_key: key(seed).public(),
         approvals: Vec::new(),
     };
     let (chain, decision) = (document().chain(), new.decision());
@@ -70,7 +70,7 @@ fn formed() -> (TempDir, Store) {
         StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
             hash: None,
-            record: document.first_epoch_record().with_signature(signature),
+            genesis_epoch_record: document.first_epoch_record().with_signature(signature),
         })),
     ] {
         store.write(&write).unwrap();
@@ -84,7 +84,7 @@ fn rotate(
     new: &Appointment,
     installed: &Installed,
 ) -> Result<bool, RotationError> {
-    super::rotate(store, new, installed, &StoreWitness::default())
+    super::rotate(store, new, installed, &StoreRollbackWitness::default())
 }
 
 fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> RotationError {
@@ -98,13 +98,13 @@ fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> Rotat
 fn one_write_changes_key_token_and_lease_and_nothing_else() {
     let (_dir, mut store) = formed();
     let restored = RecoveryBallotState {
-        provenance: StoreProvenance::Restored,
+        store_provenance: StoreProvenance::Restored,
         ..RecoveryBallotState::default()
     };
     store.write(&StoreWrite::BallotState(restored)).unwrap();
     let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
     let installed = Installed {
-        key: before.authority,
+        key: before.authority_key,
         appointment: None,
     };
     assert!(rotate(&mut store, &new, &installed).unwrap());
@@ -113,7 +113,7 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
     let join_token = store.join_token().unwrap();
     assert_ne!(join_token, before.join_token);
     let expected = StoreContents {
-        authority: Some(new.key),
+        authority_key: Some(new.authority_key),
         join_token,
         ..before
     };
@@ -129,12 +129,12 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
 fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
     // A replica watches two writes, and is stopped. A minute later, the command finds the store at `last_write`.
     for (last_write, stays) in [(2, true), (9, false)] {
-        let mut witness = StoreWitness::default();
+        let mut witness = StoreRollbackWitness::default();
         for (last_write, at_ms) in [(1, 0), (2, 5_000), (last_write, 65_000)] {
             let position = StorePosition {
                 etcd_cluster_id: 1,
                 created_ms: 0,
-                last_write,
+                last_write_revision: last_write,
                 has_chain: true,
             };
             witness.observe(position, at_ms..at_ms).unwrap();
@@ -201,15 +201,15 @@ fn a_pending_record_or_a_recovery_prevents_a_rotation() {
     ));
     let open = RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot: store.lease().unwrap().unwrap(),
-        epoch: Epoch(0),
+        seal_through_epoch: Epoch(0),
         has_ordered_seal: true,
-        is_counting_unsealed: false,
-        trusts_survivors: false,
+        is_checking_for_unsealed_quorum: false,
+        assumes_honest_survivors: false,
         accepts_block_loss: false,
-        take_over: false,
+        is_takeover: false,
     });
     let given_up = RecoveryBallotState {
-        abandoned_seal_epoch: Some(Epoch(0)),
+        seal_epoch_of_abandoned_attempt: Some(Epoch(0)),
         ..RecoveryBallotState::default()
     };
     for ledger in [open, given_up] {

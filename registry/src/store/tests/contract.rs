@@ -7,7 +7,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     features::history::types::Release, instance::InstanceOrigin, stored::StoredValidatorTarget,
-    types::node::UndeliveredVotesSwap,
+    types::node::UnheardValidatorReplacement,
 };
 
 use super::*;
@@ -50,14 +50,14 @@ fn writes() -> Vec<StoreWrite> {
     let genesis = Box::new(StoredGenesis {
         document: serde_json::json!({ "chainId": 7 }),
         hash: None,
-        record: *signed(0),
+        genesis_epoch_record: *signed(0),
     });
     let ballot = |attempt| Ballot {
-        start: start(1, 1),
+        registry_start: start(1, 1),
         attempt,
     };
     let record = |counter| StoredRegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([counter as u8; 16]),
         at_ms: counter,
     };
@@ -67,10 +67,10 @@ fn writes() -> Vec<StoreWrite> {
             volume: VolumeId([9; 16]),
             sealed_epoch: Epoch(sealed),
             ballot: ballot(1),
-            head: Height(0),
+            head_height: Height(0),
             head_hash: chain.genesis_hash,
-            certificate: None,
-            governing_epoch: Epoch(0),
+            head_certificate: None,
+            epoch_of_next_block: Epoch(0),
             lock: None,
             last_vote: None,
             highest_peer_votes: Vec::new(),
@@ -78,7 +78,7 @@ fn writes() -> Vec<StoreWrite> {
         Box::new(SignedSealStatement {
             statement,
             signature: authority.sign(b"statement"),
-            seal_signature: authority.sign(b"seal"),
+            seal_note_signature: authority.sign(b"seal"),
         })
     };
     let target = StoredValidatorTarget {
@@ -104,7 +104,7 @@ fn writes() -> Vec<StoreWrite> {
             height: Height(5),
             round: Round(0),
             kind: VoteKind::Prevote,
-            block,
+            block_hash: block,
             validator: authority.public(),
         };
         let signature = authority.sign(&vote.sign_bytes(&chain));
@@ -136,7 +136,7 @@ fn writes() -> Vec<StoreWrite> {
         StoreWrite::RetainedData(kept(3)),
         StoreWrite::DataErased(NodeId::numbered(2)),
         StoreWrite::Equivocation(Box::new(equivocation)),
-        StoreWrite::LostVotesSwap(UndeliveredVotesSwap {
+        StoreWrite::LostVotesSwap(UnheardValidatorReplacement {
             replaced: PublicKey([1; 32]),
             replaced_node_incarnation: 3,
             successor: PublicKey([2; 32]),
@@ -191,7 +191,7 @@ fn writes() -> Vec<StoreWrite> {
     // Beyond the bytes and the operations of one transaction in etcd; then the value shrinks again.
     let with_ballots = |count| {
         let ballots = (0..count).map(|counter| Ballot {
-            start: start(counter, 1),
+            registry_start: start(counter, 1),
             attempt: 1,
         });
         StoreWrite::BallotState(RecoveryBallotState {

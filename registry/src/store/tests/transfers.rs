@@ -20,13 +20,18 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
     let genesis = StoredGenesis {
         document: serde_json::json!({ "name": name }),
         hash: None,
-        record: record.sign(&chain, &KeyPair::from_seed(&[9; 32])),
+        genesis_epoch_record: record.sign(&chain, &KeyPair::from_seed(&[9; 32])),
     };
     store
         .write(&StoreWrite::Genesis(Box::new(genesis)))
         .unwrap();
     let start = begin_start(&mut store, StartId([1; 16]), 5).start();
-    store.set_lease(Ballot { start, attempt: 0 }).unwrap();
+    store
+        .set_lease(Ballot {
+            registry_start: start,
+            attempt: 0,
+        })
+        .unwrap();
     store
 }
 

@@ -22,7 +22,7 @@ async fn a_name_that_is_taken_is_avoided() {
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
     let long = format!("{}-node5", bench.network());
     assert_eq!(
-        instance.info,
+        instance.runtime_info,
         RuntimeInfo::Docker {
             container: long.clone()
         }
@@ -83,7 +83,7 @@ async fn what_a_killed_registry_left_half_made_is_used_or_removed() {
     bench.half_made("node5");
     let found = bench.found(5).await;
     assert!(
-        found.ended == Some(InstanceExit::Crash(CrashCause::NeverStarted)),
+        found.exit == Some(InstanceExit::Crash(CrashCause::NeverStarted)),
         "{found:?}"
     );
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -212,7 +212,7 @@ async fn after_an_outage_everything_is_looked_at_and_reported() {
     // A short outage loses nothing: the engine reports what was missed.
     assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
     bench.hear(|c| *c == RuntimeChange::Relist).await;
-    assert_eq!(bench.found(5).await.ended, Some(InstanceExit::Clean));
+    assert_eq!(bench.found(5).await.exit, Some(InstanceExit::Clean));
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_eq!(again.runtime_handle, instance.runtime_handle);
 }

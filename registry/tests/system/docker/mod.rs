@@ -21,7 +21,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     let first = bench.runtime.spawn(&spec(5)).await.unwrap();
     let name = bench.name("node5");
     assert_eq!(
-        first.info,
+        first.runtime_info,
         RuntimeInfo::Docker {
             container: name.clone()
         }
@@ -55,7 +55,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     assert_eq!(again, first);
     let found = bench.found(5).await;
     assert_eq!(
-        (found.origin, &found.ended),
+        (found.created_by, &found.exit),
         (InstanceOrigin::Registry, &None)
     );
     assert_eq!(found.instance, first);
@@ -64,7 +64,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
 
     bench.runtime.stop(&first).await.unwrap();
     assert_eq!(bench.ended(&first).await, InstanceExit::Clean);
-    assert_eq!(bench.found(5).await.ended, Some(InstanceExit::Clean));
+    assert_eq!(bench.found(5).await.exit, Some(InstanceExit::Clean));
     bench.runtime.stop(&first).await.unwrap();
 
     let second = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -107,7 +107,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     engine::run("kill", &["-9", &pid]);
     let exit = bench.ended(&instance).await;
     assert_eq!(exit, InstanceExit::Crash(CrashCause::Signal { signal: 9 }));
-    assert_eq!(bench.found(5).await.ended, Some(exit));
+    assert_eq!(bench.found(5).await.exit, Some(exit));
 
     docker(&["start", &name]);
     let started = bench.hear(|c| matches!(c, RuntimeChange::Started(_))).await;
@@ -115,7 +115,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
         panic!("{started:?}");
     };
     assert_eq!(
-        (found.instance.runtime_handle, found.ended),
+        (found.instance.runtime_handle, found.exit),
         (instance.runtime_handle.clone(), None)
     );
     docker(&["kill", &name]);
@@ -145,7 +145,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     // Its volume stays, and the next container is made on it.
     let volumes = bench.volumes();
     assert_eq!(
-        bench.found(5).await.ended,
+        bench.found(5).await.exit,
         Some(InstanceExit::Crash(CrashCause::Gone))
     );
     let next = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -158,7 +158,7 @@ async fn a_paused_container_runs_and_can_be_stopped() {
     let mut bench = Bench::new().await;
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
     pause(&bench.name("node5")).await;
-    assert_eq!(bench.found(5).await.ended, None);
+    assert_eq!(bench.found(5).await.exit, None);
     let begin = Instant::now();
     bench.runtime.stop(&instance).await.unwrap();
     assert!(
@@ -193,8 +193,8 @@ async fn containers_of_others_are_started_again_but_never_removed() {
     let mut bench = Bench::new().await;
     bench.given("node2");
     let found = bench.found(2).await;
-    assert_eq!(found.origin, InstanceOrigin::External);
-    assert_eq!(found.ended, None);
+    assert_eq!(found.created_by, InstanceOrigin::External);
+    assert_eq!(found.exit, None);
     docker(&["stop", "-t", "2", &bench.name("node2")]);
     assert_eq!(bench.ended(&found.instance).await, InstanceExit::Clean);
     bench.runtime.remove(&NodeId::numbered(2)).await.unwrap();
@@ -256,7 +256,7 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
         assert_eq!(seen("{{.Image}}"), image);
         assert_eq!(seen("{{.Config.Env}}"), environment);
         assert_eq!(bench.containers(), name, "nothing else is left");
-        assert_eq!(bench.found(2).await.origin, InstanceOrigin::External);
+        assert_eq!(bench.found(2).await.created_by, InstanceOrigin::External);
     }
     let none = bench.runtime.find_release("axolotl-node:none").await;
     assert_eq!(none.unwrap_err().fault.code(), "engine_no_image");

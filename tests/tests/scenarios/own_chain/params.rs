@@ -76,7 +76,7 @@ mod system {
             wait::until("a block to carry the record", START, async || {
                 let status: StatusResponse = self.machine.cluster.get("/status").await?;
                 let params = *status.params.context("no parameters")?;
-                ensure!(params.pending.is_none(), "{params:?}");
+                ensure!(params.pending_record.is_none(), "{params:?}");
                 Ok(params)
             })
             .await
@@ -104,7 +104,7 @@ mod system {
                     let change = changes.last().context("none")?;
                     let code = change.waits_for.as_ref().map(|why| why.code.as_str());
                     ensure!(
-                        change.params.is_some() && code == Some("approval_needed"),
+                        change.params_change.is_some() && code == Some("approval_needed"),
                         "{change:?}"
                     );
                     Ok((change.epoch, change.record_hash))
@@ -214,7 +214,7 @@ mod system {
             let oldest = wait::until(&format!("a node to join by {sync}"), START, async || {
                 let status = cluster.own_status_at(&url).await?;
                 ensure!(status.height.0 >= height, "{status:?}");
-                Ok(status.oldest_state)
+                Ok(status.oldest_state_height)
             })
             .await?;
             Ok((
@@ -312,14 +312,14 @@ mod system {
 
         // A change for a later height, and its cancellation.
         chain.params("set gas-limit=1000000 --at 1000000").await?;
-        ensure!(chain.settled().await?.next.is_some());
+        ensure!(chain.settled().await?.scheduled_params.is_some());
         let shown = chain.machine.type_in("status").await?;
         ensure!(
             shown.contains("Parameters from height 1000000: gas-limit=1000000\n"),
             "{shown}"
         );
         chain.params("cancel").await?;
-        ensure!(chain.settled().await?.next.is_none());
+        ensure!(chain.settled().await?.scheduled_params.is_none());
 
         // Fees again, their recipient, a reward and permissions.
         let administrator = Account::dev(LOADER).address();

@@ -106,7 +106,7 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
         let sources = shell.0.get::<StatusResponse>("/status").await?.nodes;
         let observer = sources.values().find(|node| node.role == Role::Observer);
         let observer = observer.context("no observer")?;
-        let is_whole = observer.is_healthy && observer.catching_up.is_none();
+        let is_whole = observer.is_healthy && observer.catch_up_progress.is_none();
         ensure!(
             is_whole && observer.height.0 > first.block_number,
             "{observer:?}"
@@ -353,10 +353,10 @@ impl<'a> Outage<'a> {
                 .query("axolotl_registry_backup_lag_seconds >= 10")
                 .await?;
             ensure!(lagging.len() == 1, "the metric shows no lag");
-            status.archive.context("no archive")
+            status.backup_archive.context("no archive")
         })
         .await?;
-        let end = archive.height.context("no height")?.0;
+        let end = archive.newest_restorable_height.context("no height")?.0;
         ensure!(
             (self.before..unsaved.block_number).contains(&end),
             "{archive:?}, {unsaved:?}"

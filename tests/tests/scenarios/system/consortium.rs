@@ -153,7 +153,7 @@ impl Consortium {
         self.params(&format!("set gas-limit={GAS_LIMIT}"), waits)
             .await?;
         let proposed = self.status().await?.params.context("no parameters")?;
-        let record = proposed.pending.context("no proposal")?.record_hash;
+        let record = proposed.pending_record.context("no proposal")?.record_hash;
         let approve = format!("axolotl owner approve {record} --key owner.key");
         self.approve("1 2", &approve).await?;
         let approved = self.status().await?.height;
@@ -162,7 +162,7 @@ impl Consortium {
             .await?;
         let params = later.params.context("no parameters")?;
         ensure!(
-            params.pending.is_some() && params.in_force.gas_limit != GAS_LIMIT,
+            params.pending_record.is_some() && params.in_force.gas_limit != GAS_LIMIT,
             "{params:?}"
         );
         self.approve("3", &approve).await?;

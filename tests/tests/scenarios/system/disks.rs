@@ -78,7 +78,7 @@ fn complete(status: &StatusResponse) -> Vec<u64> {
         .nodes
         .values()
         .filter(|node| node.keeps_every_block && node.is_healthy);
-    let complete = copies.filter(|node| node.oldest_block == status.origin.first_block());
+    let complete = copies.filter(|node| node.oldest_block == status.genesis_height.first_block());
     complete.filter_map(|node| node.id.number()).collect()
 }
 

@@ -49,7 +49,9 @@ async fn until(
 /// Returns the number of validators in each zone, with what its loss means, the fullest last.
 fn losses(zones: &ZonesStatus) -> Vec<(usize, ZoneLossEffect)> {
     let zones = zones.zones.iter();
-    let mut losses: Vec<_> = zones.map(|z| (z.validators.len(), z.loss)).collect();
+    let mut losses: Vec<_> = zones
+        .map(|z| (z.validators.len(), z.effect_of_loss))
+        .collect();
     losses.sort_by_key(|(validators, _)| *validators);
     losses
 }
@@ -133,7 +135,7 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     let zones = after.zones.context("no zones")?.zones;
     let fullest = zones
         .iter()
-        .find(|zone| zone.loss == ZoneLossEffect::Recovery);
+        .find(|zone| zone.effect_of_loss == ZoneLossEffect::Recovery);
     let name = fullest
         .and_then(|zone| zone.zone.as_ref())
         .map(ToString::to_string);

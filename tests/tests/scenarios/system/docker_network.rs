@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use axolotl_common::{
     Height, PublicKey,
-    registry_api::{EventKind, SymptomCode},
+    registry_api::{EventKind, VotingFaultCode},
 };
 use axolotl_tests::{docker::DockerCluster, limit, wait};
 
@@ -48,10 +48,14 @@ async fn votes_arrive(
     wait::until("votes of it to arrive", DEADLINE, async || {
         for (observer, head) in &heads {
             let status = cluster.self_status(observer).await?;
-            let report = status.votes.iter().find(|report| report.validator == key);
+            let report = status
+                .received_votes
+                .iter()
+                .find(|report| report.validator == key);
             let report = report.with_context(|| format!("{observer} watches others only"))?;
             ensure!(
-                report.height > *head && report.votes_missing_for_ms.is_none_or(|ms| ms < 1_000),
+                report.last_vote_height > *head
+                    && report.votes_missing_for_ms.is_none_or(|ms| ms < 1_000),
                 "{observer} at {}: {report:?}",
                 status.height
             );
@@ -109,7 +113,10 @@ async fn shown_as_not_voting(
     let begun = Instant::now();
     let shown = wait::until("it to be shown as not voting", DEADLINE, async || {
         let node = cluster.node(label).await?;
-        let symptom = node.symptom.clone().with_context(|| format!("{node:?}"))?;
+        let symptom = node
+            .voting_fault
+            .clone()
+            .with_context(|| format!("{node:?}"))?;
         ensure!(!node.voting, "{node:?}");
         Ok(symptom)
     })
@@ -117,9 +124,9 @@ async fn shown_as_not_voting(
     let took = begun.elapsed();
     println!(
         "MEASURED votes of {label} are lost: shown after {took:.1?}: {}",
-        shown.text
+        shown.description
     );
-    ensure!(shown.code == SymptomCode::NotVoting, "{shown:?}");
+    ensure!(shown.code == VotingFaultCode::NotVoting, "{shown:?}");
     ensure!(took <= limit(within), "{took:.1?}");
     Ok(())
 }
@@ -142,7 +149,7 @@ async fn a_validator_whose_votes_are_lost_is_shown_as_not_voting() -> anyhow::Re
     let begun = Instant::now();
     wait::until("a while in which it counts as voting", AGAIN, async || {
         let node = cluster.node(lost).await?;
-        assert!(node.voting && node.symptom.is_none(), "{node:?}");
+        assert!(node.voting && node.voting_fault.is_none(), "{node:?}");
         ensure!(
             begun.elapsed() > SHOWN + Duration::from_secs(5),
             "not long enough yet"

@@ -539,7 +539,7 @@ async fn most_counted<T>(
             ended = &mut during => return Ok((most, ended?)),
             shown = cluster.status() => shown?.recovery,
         };
-        let shown = shown.filter(|shown| shown.epoch == epoch);
+        let shown = shown.filter(|shown| shown.epoch_without_quorum == epoch);
         most = most.max(shown.map_or(0, |shown| shown.survivor_count));
         // The pause of the poll.
         wait::span(wait::POLL).await;

@@ -88,7 +88,11 @@ async fn wait_spare(cluster: &DockerCluster) -> anyhow::Result<NodeStatus> {
 async fn wait_archived(cluster: &DockerCluster, sent: &[Acknowledged]) -> anyhow::Result<()> {
     let last = sent.iter().map(|one| Height(one.block_number)).max();
     let archived = cluster.wait("the archive", START, |status| {
-        let height = status.archive.as_ref().context("no archive")?.height;
+        let height = status
+            .backup_archive
+            .as_ref()
+            .context("no archive")?
+            .newest_restorable_height;
         ensure!(
             height >= last,
             "{height:?} of {last:?}: {:?}",

@@ -45,7 +45,10 @@ async fn rare_blocks_hide_no_failure_and_exits_shorten_the_veto() -> anyhow::Res
     wait::until("all validators to be connected", AGAIN, async || {
         for label in &validators {
             let own = cluster.own_status(label).await?;
-            ensure!(own.ready && own.peer_count >= 3, "{own:?}");
+            ensure!(
+                own.is_ready_for_transactions && own.peer_count >= 3,
+                "{own:?}"
+            );
         }
         Ok(())
     })

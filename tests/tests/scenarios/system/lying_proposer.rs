@@ -184,10 +184,11 @@ async fn three_go_on_and_show_a_proposer_that_lies() -> anyhow::Result<()> {
             let lies = lies.lock().clone();
             ensure!(!lying.is_finished(), "the liar has ended");
             let status = cluster.own_status_at(&url).await?;
-            let mut reports = status.proposal_faults.iter();
+            let mut reports = status.block_proposal_faults.iter();
             let faults = reports.find(|report| report.validator == liar_key);
-            let shown =
-                faults.is_some_and(|faults| faults.invalid_blocks > 0 && faults.not_in_time > 0);
+            let shown = faults.is_some_and(|faults| {
+                faults.invalid_blocks > 0 && faults.blocks_not_executed_in_time > 0
+            });
             ensure!(
                 shown && status.equivocators == [liar_key] && lies.len() == Lie::ALL.len(),
                 "lies {lies:?}; {status:?}"

@@ -210,10 +210,10 @@ impl Migration {
     async fn lose_quorum(&self) -> anyhow::Result<()> {
         let lost = wait::until("a recovery to be possible", COMMAND, async || {
             let status = self.new.status().await?;
-            let losses = &status.readiness.loss_forecasts;
+            let losses = &status.healing_readiness.loss_forecasts;
             let loss = losses
                 .iter()
-                .find(|one| one.loss == ZoneLossEffect::Recovery);
+                .find(|one| one.effect_of_loss == ZoneLossEffect::Recovery);
             let labels = &loss
                 .with_context(|| format!("{losses:?}"))?
                 .assumed_lost_nodes;

@@ -9,7 +9,9 @@ use anyhow::{Context, ensure};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
     Epoch,
-    registry_api::{MembershipResponse, Notice, PendingRecordReport, PlanResponse, StatusResponse},
+    registry_api::{
+        AcceptedChangeResponse, MembershipResponse, Notice, PendingRecordReport, StatusResponse,
+    },
 };
 use axolotl_tests::{
     Cluster, Load, Options, binaries, checks,
@@ -106,7 +108,9 @@ async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
     heals(&mut cluster).await?;
 
     let grow = json!({ "target_nodes": 5 });
-    cluster.post::<PlanResponse>("/scale", &grow).await?;
+    cluster
+        .post::<AcceptedChangeResponse>("/scale", &grow)
+        .await?;
     let here = cluster.validators().await?[0].clone();
     let node = cluster.rpc(&here)?.url().to_owned();
     let changes = ["authority", "changes", "--json", "--rpc", &node];
@@ -146,7 +150,9 @@ async fn without_approval_a_chain_grows_after_the_delay() -> anyhow::Result<()> 
     let traffic = Load::start(&cluster.rpcs()?, 1).await?;
     traffic.wait_for_more(1, AGAIN).await?;
     let (asked, grow) = (Instant::now(), json!({ "target_nodes": 5 }));
-    cluster.post::<PlanResponse>("/scale", &grow).await?;
+    cluster
+        .post::<AcceptedChangeResponse>("/scale", &grow)
+        .await?;
     wait::until("a fifth validator", delay + AGAIN, async || {
         let labels = cluster.validators().await?;
         ensure!(labels.len() == 5, "{labels:?}");

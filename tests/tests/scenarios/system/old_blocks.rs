@@ -9,7 +9,7 @@ mod site;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use axolotl_common::{BlockRanges, Height, registry_api::CheckLevel};
+use axolotl_common::{BlockRanges, Height, registry_api::StatusCheckStrictness};
 use axolotl_tests::wait;
 use serde::Deserialize;
 
@@ -21,7 +21,7 @@ const RETURNED: Duration = Duration::from_secs(240);
 /// Checks that the strict check passes only while every old receipt and log is served, and waits until it does.
 async fn returns(site: &Site) -> anyhow::Result<()> {
     let passes = wait::until("the strict check to pass", RETURNED, async || {
-        let failed = site.failed(CheckLevel::Strict).await?;
+        let failed = site.failed(StatusCheckStrictness::Strict).await?;
         ensure!(failed.is_empty(), "{failed:?}");
         Ok(())
     });
@@ -36,7 +36,7 @@ async fn returns(site: &Site) -> anyhow::Result<()> {
 /// Waits until the check fails for this reason. Returns the blocks that it names.
 async fn fails(site: &Site, code: &str) -> anyhow::Result<BlockRanges> {
     wait::until(code, RETURNED, async || {
-        let failed = site.failed(CheckLevel::Check).await?;
+        let failed = site.failed(StatusCheckStrictness::Check).await?;
         let found = failed.iter().find(|condition| condition.code == code);
         let data = found.and_then(|condition| condition.data.as_ref());
         Ok(BlockRanges::deserialize(
@@ -68,9 +68,9 @@ async fn after_drains(site: Site) -> anyhow::Result<()> {
 
 async fn after_lost_disks_with_an_archive(site: Site) -> anyhow::Result<()> {
     wait::until("the archive", RETURNED, async || {
-        let archive = site.status().await?.archive.context("none")?;
+        let archive = site.status().await?.backup_archive.context("none")?;
         ensure!(
-            archive.height >= Some(Height(site.history.last)),
+            archive.newest_restorable_height >= Some(Height(site.history.last)),
             "{archive:?}"
         );
         Ok(())
@@ -110,7 +110,7 @@ async fn after_lost_disks(site: Site) -> anyhow::Result<()> {
     );
     site.accept_loss().await?;
     wait::until("the strict check to pass", RETURNED, async || {
-        let failed = site.failed(CheckLevel::Strict).await?;
+        let failed = site.failed(StatusCheckStrictness::Strict).await?;
         ensure!(failed.is_empty(), "{failed:?}");
         Ok(())
     })

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::ensure;
-use axolotl_common::registry_api::{CheckLevel, StatusResponse};
+use axolotl_common::registry_api::{StatusCheckStrictness, StatusResponse};
 use axolotl_tests::{
     Hands, binaries, checks, clock::Clock, cluster::START, docker::run, files::copy_tree, load,
     processes, wait,
@@ -52,14 +52,14 @@ async fn nodes(hands: &Hands, arguments: &[&str]) -> anyhow::Result<()> {
 async fn reported(hands: &Hands, labels: &[String]) -> anyhow::Result<()> {
     wait::until("the former validators in the status", START, async || {
         let status: StatusResponse = hands.cluster.get("/status").await?;
-        let mut conditions = status.conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter().flatten();
         let back = conditions.find(|one| one.code == "former_validator_back");
 
         let is_reported = back.is_some_and(|one| {
             one.data == Some(json!({ "nodes": labels }))
-                && one.first_failing_check_level == Some(CheckLevel::Strict)
+                && one.fails_status_check_from == Some(StatusCheckStrictness::Strict)
         });
-        ensure!(is_reported, "{:?}", status.conditions);
+        ensure!(is_reported, "{:?}", status.health_conditions);
         Ok(())
     })
     .await

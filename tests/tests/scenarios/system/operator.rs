@@ -134,7 +134,7 @@ async fn daily_work(
         .await?;
     let params = shell.status().await?.params.context("no parameters")?;
     ensure!(
-        params.next.is_none() && params.pending.is_none(),
+        params.scheduled_params.is_none() && params.pending_record.is_none(),
         "{params:?}"
     );
 

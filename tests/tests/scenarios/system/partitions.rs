@@ -328,9 +328,12 @@ async fn four_zones_are_fast_and_go_on_without_that_of_the_leader() -> anyhow::R
         async || {
             machines.run(1, SEND).await?;
             let own = own(&machines, 1).await?;
-            let measured = own.latencies.iter().filter_map(|l| l.round_trip_us);
+            let measured = own
+                .validator_latencies
+                .iter()
+                .filter_map(|l| l.round_trip_us);
             let far = measured.filter(|us| *us >= expected * 1_000).count();
-            ensure!(far == 2, "{:?}", own.latencies);
+            ensure!(far == 2, "{:?}", own.validator_latencies);
             Ok(())
         },
     )

@@ -206,7 +206,7 @@ async fn all_accept_start(cluster: &Cluster, counter: u64) -> anyhow::Result<()>
     wait::until("all to accept the registry", AGAIN, async || {
         for label in cluster.validators().await? {
             let stored = DataDir::record_in(&cluster.node_data(&label), "promises")?;
-            let met = decode_promises(&stored.context("no promises yet")?)?.accepted_start;
+            let met = decode_promises(&stored.context("no promises yet")?)?.accepted_registry_start;
             ensure!(
                 met.is_some_and(|start| start.start_number == counter),
                 "{label} has seen {met:?}"

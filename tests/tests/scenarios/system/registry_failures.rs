@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
     Epoch,
-    registry_api::{EventKind, NodeSelfStatus, PlanResponse, StatusResponse},
+    registry_api::{AcceptedChangeResponse, EventKind, NodeSelfStatus, StatusResponse},
 };
 use axolotl_tests::{
     Cluster, Dice, HandNode, Load, Options, binaries, checks,
@@ -325,10 +325,15 @@ async fn faults_fire_their_alerts() -> anyhow::Result<()> {
     // Prometheus is sent to approved nodes only.
     wait::until("the observer to be approved", START, async || {
         let status: StatusResponse = cluster.get("/status").await?;
-        let waiting = status.nodes.values().find(|node| !node.approved);
+        let waiting = status
+            .nodes
+            .values()
+            .find(|node| !node.is_approved_for_seat);
         let label = &waiting.context("it has not registered")?.id;
         let path = format!("/nodes/{label}/approve");
-        cluster.post::<PlanResponse>(&path, &json!({})).await
+        cluster
+            .post::<AcceptedChangeResponse>(&path, &json!({}))
+            .await
     })
     .await?;
     monitoring.fired(&["AxolotlCertificateExpiresSoon"]).await?;

@@ -217,7 +217,7 @@ async fn join_as_guest(home: &Released, token: &[u8]) -> anyhow::Result<()> {
     home.check_answers(&JsonRpc::new("http://127.0.0.1:7003", CALL)?)
         .await?;
     let node = &status().await?.nodes[&"guest".parse::<NodeId>()?];
-    ensure!(!node.approved && !node.voting, "{node:?}");
+    ensure!(!node.is_approved_for_seat && !node.voting, "{node:?}");
     Ok(guest.kill().await?)
 }
 
@@ -324,8 +324,8 @@ async fn archive_continues_without_an_alarm(release: &str) -> anyhow::Result<()>
         home.shell("BACKUP_URL=archive BACKUP_PASSWORD_FILE=backup.pass axolotl up --detach --home .").await?;
         let sent = load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await?;
         wait::until("the scrub", START, async || {
-            let archive = status().await?.archive.context("no archive")?;
-            ensure!(archive.verified.is_some() && archive.height.is_some_and(|end| end.0 >= sent.block_number), "{archive:?}");
+            let archive = status().await?.backup_archive.context("no archive")?;
+            ensure!(archive.last_verified_block.is_some() && archive.newest_restorable_height.is_some_and(|end| end.0 >= sent.block_number), "{archive:?}");
             Ok(())
         })
         .await?;
@@ -557,7 +557,7 @@ async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
     );
     home.shell("axolotl registry owners set-fault-model crash --config registry.toml")
         .await?;
-    let record = status().await?.proposals[0].record_hash;
+    let record = status().await?.governance_proposals[0].record_hash;
     let approve = format!(
         "for k in 2 3 4; do axolotl owner approve {record} --key org$k.key --rpc http://127.0.0.1:8551; done"
     );
@@ -565,7 +565,8 @@ async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
     wait::until("the charter", START, async || {
         let status = status().await?;
         ensure!(
-            has_charter(&status) && status.proposals[0].state == GovernanceProposalState::InForce
+            has_charter(&status)
+                && status.governance_proposals[0].state == GovernanceProposalState::InForce
         );
         Ok(())
     })

@@ -9,7 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{PlanResponse, StatusResponse, UpgradePhase, UpgradeStatus};
+use axolotl_common::registry_api::{
+    AcceptedChangeResponse, StatusResponse, UpgradePhase, UpgradeStatus,
+};
 use axolotl_tests::{Cluster, Load, binaries, checks, hangs::mute, monitoring::Monitoring, wait};
 use serde_json::json;
 
@@ -31,7 +33,7 @@ async fn upgrade(
     node_timeout_s: u64,
 ) -> anyhow::Result<UpgradeStatus> {
     let wish = json!({ "release": release, "node_timeout_s": node_timeout_s });
-    let answer: PlanResponse = cluster.post("/upgrade", &wish).await?;
+    let answer: AcceptedChangeResponse = cluster.post("/upgrade", &wish).await?;
     ensure!(answer.code == "upgrade_started", "{answer:?}");
     let what = format!("the upgrade to {}", release.display());
     wait::until(&what, OVER, async || {

@@ -93,19 +93,19 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
     let token: Token = token.trim().parse()?;
     let request = RegisterRequest {
         node_id: None,
-        wants_first_seat: false,
+        wants_first_genesis_seat: false,
         role: Role::Observer,
         volume_id: VolumeId([number; 16]),
         incarnation: 1,
-        process: ProcessId([number; 16]),
+        process_id: ProcessId([number; 16]),
         genesis_hash: None,
         epoch: None,
-        addresses: vec!["/ip4/127.0.0.1/tcp/9".to_owned()],
+        p2p_addresses: vec!["/ip4/127.0.0.1/tcp/9".to_owned()],
         http_url: "http://127.0.0.1:9".to_owned(),
         rpc_url: "http://127.0.0.1:9".to_owned(),
-        version: String::new(),
+        software_version: String::new(),
         zone: None,
-        versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::default(),
     };
     let body = serde_json::to_vec(&request)?;
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as u64;
@@ -276,7 +276,7 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
     for node in status.nodes.values() {
         targets.push(Target {
             key: PublicKey::from_peer_id(&node.peer_id)?,
-            address: node.addresses.first().context("no address")?.clone(),
+            address: node.p2p_addresses.first().context("no address")?.clone(),
             http: node.http_url.clone(),
             log: cluster
                 .registry_data()

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{EventKind, PlanResponse};
+use axolotl_common::registry_api::{AcceptedChangeResponse, EventKind};
 use axolotl_tests::{Cluster, Timers, binaries, cluster::START, processes, wait};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -29,7 +29,7 @@ async fn nodes_are_found_killed_and_stopped_without_pidfds() -> anyhow::Result<(
 
     wait::until("the kill to be accepted", START, async || {
         cluster
-            .post::<PlanResponse>("/nodes/node2/kill", &json!({}))
+            .post::<AcceptedChangeResponse>("/nodes/node2/kill", &json!({}))
             .await
     })
     .await?;

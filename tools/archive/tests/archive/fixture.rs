@@ -19,7 +19,7 @@ pub(crate) const PASSWORD: &str = "correct horse";
 pub(crate) const VOTERS: &[u8] = &[1, 2, 3];
 
 pub(crate) fn line(chain: &Chain) -> TimelineAncestry {
-    HeldBlocks::of(chain).unwrap().position.timelines
+    HeldBlocks::of(chain).unwrap().chain_end.timelines
 }
 
 pub(crate) fn store(path: PathBuf) -> Store {
@@ -160,7 +160,7 @@ impl Fixture {
         for blocks in self.archive.blocks(&route) {
             chain.importer().replay(&blocks.unwrap()).unwrap();
         }
-        assert_eq!(HeldBlocks::of(&chain).unwrap().position, position);
+        assert_eq!(HeldBlocks::of(&chain).unwrap().chain_end, position);
         for height in (1..=to).map(Height) {
             let [restored, expected] = [&chain, original].map(|chain| {
                 let hash = chain.block(height).unwrap().unwrap().hash;

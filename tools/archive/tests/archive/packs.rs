@@ -7,7 +7,7 @@ use axolotl_archive::{
     read_pack, record_packs, retain,
 };
 use axolotl_chain::{
-    BlockFeed, BlockFeedFrame, BlockResults, Chain, EpochFollowFault, RawBlock, UnverifiedBlock,
+    BlockFeed, BlockFeedFrame, BlockResults, Chain, EpochTransitionFault, RawBlock, UnverifiedBlock,
 };
 use axolotl_common::{BlockRanges, Height};
 
@@ -271,7 +271,7 @@ async fn other_receipts_are_not_packed() {
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(EpochFollowFault::ReceiptsMismatch(Height(3)))
+                WriteError::Unproven(EpochTransitionFault::ReceiptsMismatch(Height(3)))
             ),
             "{error}"
         );

@@ -99,7 +99,7 @@ impl Site {
     }
 
     fn epoch(&self) -> Epoch {
-        self.line.current().epoch
+        self.line.current().first_epoch
     }
 
     fn first(&self) -> u64 {
@@ -132,7 +132,7 @@ struct World {
 /// The oracle.
 impl World {
     fn went_through(&self, site: &Site, base: &Base) -> bool {
-        let (source, height) = (site_of(base.holdings.position.hash), base.height().0);
+        let (source, height) = (site_of(base.holdings.chain_end.hash), base.height().0);
         let descends = source == 0
             || site
                 .line
@@ -233,7 +233,7 @@ impl World {
     fn objects(&self) -> Vec<(usize, u64, u64)> {
         let bases = self.catalog.bases.iter().map(|base| {
             (
-                site_of(base.holdings.position.hash),
+                site_of(base.holdings.chain_end.hash),
                 base.holdings.oldest_block.0,
                 base.height().0,
             )
@@ -260,7 +260,7 @@ impl World {
     fn bases(&self, site: usize) -> Vec<Base> {
         let bases = self.catalog.bases.iter().rev();
         bases
-            .filter(|base| site_of(base.holdings.position.hash) == site)
+            .filter(|base| site_of(base.holdings.chain_end.hash) == site)
             .cloned()
             .collect()
     }
@@ -358,7 +358,7 @@ impl World {
             height: Height(site.head()),
             hash: hash_of(index),
             timestamp: 0,
-            epoch: site.line.current().epoch,
+            epoch: site.line.current().first_epoch,
             validators: Vec::new(),
             quorum: 0,
             min_survivors_for_recovery: 0,
@@ -375,7 +375,7 @@ impl World {
             taken,
             holdings: HeldBlocks {
                 oldest_block,
-                position,
+                chain_end: position,
             },
         };
 
@@ -398,10 +398,10 @@ impl World {
         let reach = height + u64::from(self.random.random_bool(0.5));
         let mut line = parent.line.clone();
         line.0.retain(|timeline| timeline.first_height.0 <= reach);
-        let highest = self.sites[self.sites.len() - 1].line.current().epoch;
-        let is_fresh = line.current().epoch == highest || self.random.random_bool(0.8);
+        let highest = self.sites[self.sites.len() - 1].line.current().first_epoch;
+        let is_fresh = line.current().first_epoch == highest || self.random.random_bool(0.8);
         line.0.push(Timeline {
-            epoch: Epoch(highest.0 + u64::from(is_fresh)),
+            first_epoch: Epoch(highest.0 + u64::from(is_fresh)),
             first_record_hash: hash_of(self.sites.len()),
             first_height: Height(height + 1),
             adopted_block_hash: None,
@@ -552,7 +552,7 @@ impl World {
         let mut seen = self.catalog.clone();
         if self.mutant == Mutant::RecordsSpanBranches {
             for manifest in &mut seen.manifests {
-                manifest.base.holdings.position.timelines = site.line.clone();
+                manifest.base.holdings.chain_end.timelines = site.line.clone();
             }
         }
         let found: BTreeSet<u64> = seen.lost_packs(&site.line).iter().flatten().collect();
@@ -584,7 +584,7 @@ impl World {
             Mutant::RoutesFromAnyBase => seen
                 .bases
                 .iter_mut()
-                .for_each(|base| base.holdings.position.timelines = site.line.clone()),
+                .for_each(|base| base.holdings.chain_end.timelines = site.line.clone()),
             Mutant::RoutesFromOldestBase => seen.bases.truncate(1),
             _ => {}
         }

@@ -3,7 +3,7 @@
 use std::{fs, num::NonZeroUsize};
 
 use axolotl_archive::{ArchiveError, FrontierWatch, WriteError};
-use axolotl_chain::{Chain, EpochFollowFault, RawBlock};
+use axolotl_chain::{Chain, EpochTransitionFault, RawBlock};
 use axolotl_common::{
     Epoch, EpochRecord, FinalityProof, Hash, Height, membership::RecordKind,
     recovery::restart_record,
@@ -252,7 +252,7 @@ async fn only_the_next_final_block_is_stored() {
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(EpochFollowFault::Certificate { .. })
+                WriteError::Unproven(EpochTransitionFault::Certificate { .. })
             ),
             "{error}"
         );
@@ -261,7 +261,7 @@ async fn only_the_next_final_block_is_stored() {
     assert!(
         matches!(
             error,
-            WriteError::Unproven(EpochFollowFault::ProofMismatch(_))
+            WriteError::Unproven(EpochTransitionFault::ProofMismatch(_))
         ),
         "{error}"
     );

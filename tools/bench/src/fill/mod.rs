@@ -81,7 +81,7 @@ pub struct FillArgs {
     #[arg(long, value_parser = options::time, value_name = "TIME")]
     pub min_block_interval: Option<Duration>,
     /// For tests: size of the block log's segments, so that a short chain has some to prune.
-    #[arg(long, hide = true, default_value_t = StorageOptions::default().segment_bytes)]
+    #[arg(long, hide = true, default_value_t = StorageOptions::default().block_log_segment_bytes)]
     segment_bytes: u64,
     #[command(flatten)]
     output: OutputArgs,
@@ -261,7 +261,7 @@ fn write_blocks(
 ) -> anyhow::Result<()> {
     let keys: Vec<KeyPair> = validators.iter().map(|data| data.key().clone()).collect();
     let options = StorageOptions {
-        segment_bytes: args.segment_bytes,
+        block_log_segment_bytes: args.segment_bytes,
         ..StorageOptions::default()
     };
     let writer = BlockWriter::open_data(&validators[0], genesis, options)?;

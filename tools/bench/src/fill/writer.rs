@@ -111,7 +111,7 @@ impl BlockWriter {
             epoch,
             height,
             round,
-            block: hash,
+            block_hash: hash,
             signatures: signers.iter().map(sign).collect(),
         };
         Ok(self.chain.append(block, certificate)?)

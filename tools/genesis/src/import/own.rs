@@ -137,7 +137,10 @@ impl SystemAccounts {
         );
         for (name, height) in [
             ("fork", forks.next_activation.map(|next| next.height)),
-            ("parameters", schedule.next.map(|next| next.height)),
+            (
+                "parameters",
+                schedule.scheduled_params.map(|next| next.activation_height),
+            ),
         ] {
             let Some(height) = height else { continue };
             let change = format!("{name} scheduled for block {}", height.0);
@@ -188,7 +191,7 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         fee_recipient,
         block_reward,
         requires_account_roles: _,
-        short_signatures: _,
+        authority_signs_short_form: _,
     } = *params;
     [
         ("gasLimit", json!(gas_limit.to_string())),

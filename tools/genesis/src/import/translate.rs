@@ -682,7 +682,7 @@ fn is_storable(gas_limit: u64) -> bool {
     let limits = BlockLimits {
         gas_limit,
         max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
-        max_log_bytes: Some(DEFAULT_MAX_LOG_BYTES),
+        max_log_bytes_per_block: Some(DEFAULT_MAX_LOG_BYTES),
     };
     limits.check().is_ok()
 }

@@ -39,8 +39,8 @@ fn a_generation_is_given_to_one_authority() {
     };
     let appoints = |genesis, generation, seed| {
         let appointment = Appointment {
-            generation,
-            key: KeyPair::from_seed(&[seed; 32]).public(),
+            authority_generation: generation,
+            authority_key: KeyPair::from_seed(&[seed; 32]).public(),
             approvals: Vec::new(),
         };
         let key = Path::new("/read-only/key");

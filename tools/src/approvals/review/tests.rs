@@ -17,8 +17,8 @@ fn floor(wei: u64) -> RecordKind {
         ..ParamsUpdate::default()
     };
     RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
-        values,
-        height: None,
+        new_values: values,
+        activation_height: None,
     })))
 }
 
@@ -39,12 +39,12 @@ fn report() -> PendingRecordReport {
     };
     let signed = record.sign(&CHAIN, &key);
     let mut report = PendingRecordReport::new(&signed, signed.record.hash(&CHAIN), &old, None);
-    report.review = Some(Box::new(RecordReview {
+    report.offline_review_data = Some(Box::new(OfflineRecordReviewData {
         chain_id: 7,
         genesis_hash: CHAIN.genesis_hash,
-        signed,
-        predecessor,
-        params: ParamsSchedule::default(),
+        signed_record: signed,
+        predecessor_record: predecessor,
+        params_before_record: ParamsSchedule::default(),
         quorum_rule: old.rule(),
         timing: ConsensusTiming::default(),
         offline_keys: None,
@@ -55,7 +55,7 @@ fn report() -> PendingRecordReport {
 #[test]
 fn values_come_from_the_record_whatever_the_node_claims() {
     let claimed = PendingRecordReport {
-        params: floor(1).params().cloned(),
+        params_change: floor(1).params().cloned(),
         ..report()
     };
     let reviewed = Reviewed::try_from(claimed).unwrap();
@@ -74,14 +74,14 @@ fn values_come_from_the_record_whatever_the_node_claims() {
 
 #[test]
 fn a_record_that_does_not_match_its_hash_is_refused() {
-    let edits: [fn(&mut RecordReview); 3] = [
-        |review| review.signed.record.kind = floor(1),
-        |review| review.predecessor.members.clear(),
+    let edits: [fn(&mut OfflineRecordReviewData); 3] = [
+        |review| review.signed_record.record.kind = floor(1),
+        |review| review.predecessor_record.members.clear(),
         |review| review.chain_id = 8,
     ];
     for edit in edits {
         let mut altered = report();
-        edit(altered.review.as_mut().unwrap());
+        edit(altered.offline_review_data.as_mut().unwrap());
         assert!(
             Reviewed::try_from(altered)
                 .unwrap_err()
@@ -91,7 +91,7 @@ fn a_record_that_does_not_match_its_hash_is_refused() {
     }
     assert!(
         Reviewed::try_from(PendingRecordReport {
-            review: None,
+            offline_review_data: None,
             ..report()
         })
         .is_err()

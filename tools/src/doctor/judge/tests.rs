@@ -341,7 +341,9 @@ fn genesis() {
 
 #[test]
 fn version() {
-    let finding = after("version", |facts| node(facts).version = "0.0.1".into());
+    let finding = after("version", |facts| {
+        node(facts).software_version = "0.0.1".into();
+    });
     expect(&finding, CheckResult::Warn, "the node 0.0.1");
     let finding = after("version", |facts| {
         set_status(facts, "/nodes/node3/version", json!("9.9.9"));

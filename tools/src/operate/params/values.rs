@@ -77,7 +77,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
                 .iter()
                 .any(|on| text.eq_ignore_ascii_case(on));
             ensure!(is_on, "expected `on`; it cannot be switched off");
-            update.short_signatures = true;
+            update.enables_short_form_signing = true;
         }
         Param::Permissions => {
             let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \
@@ -98,7 +98,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
                 ([], _) => bail!(
                     "name an account that stays or becomes an administrator too, so that one is certain to remain"
                 ),
-                _ => update.administrators = Some(roles),
+                _ => update.administrator_changes = Some(roles),
             }
         }
     }

@@ -56,10 +56,10 @@ impl AppointArgs {
         let file = &self.appointment;
         let appointment = read_appointment(file)?.with_context(|| missing(file))?;
         ensure!(
-            appointment.key == key.public(),
+            appointment.authority_key == key.public(),
             "{}: it appoints {}, but the new key is {}",
             file.display(),
-            appointment.key,
+            appointment.authority_key,
             key.public()
         );
         // No registry could start with a signer that fails this.
@@ -88,7 +88,9 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
         key: read_key(&key_path, password)?.map(|old| old.public()),
         appointment: read_appointment(&appointment_path(data_dir))?,
     };
-    let has_old_key = installed.key.is_some_and(|old| old != appointment.key);
+    let has_old_key = installed
+        .key
+        .is_some_and(|old| old != appointment.authority_key);
     let is_changed = change_store(
         &args.registry,
         witness.clone(),
@@ -113,8 +115,8 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
         "The store {} belongs to authority {}, generation {}, and {} is ready for it.\nRun this on every replica and start them. \
          Then give nodes the new join_token, and gateways and tools the new ca.pem.\n",
         if is_changed { "now" } else { "already" },
-        appointment.key,
-        appointment.generation,
+        appointment.authority_key,
+        appointment.authority_generation,
         data_dir.display()
     ))
 }

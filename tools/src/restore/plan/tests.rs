@@ -16,7 +16,7 @@ use super::{
     *,
 };
 use crate::snapshot::{
-    disk::LogState,
+    disk::ConsensusLogSummary,
     restart::limits::{RestartRefusal, restart_epoch},
 };
 
@@ -68,7 +68,7 @@ fn seats(height: u64, moves_seat: bool) -> [u8; 4] {
 
 fn position(height: u64, moves_seat: bool) -> ChainEndSummary {
     let forced = Timeline {
-        epoch: Epoch(10),
+        first_epoch: Epoch(10),
         first_record_hash: Hash([1; 32]),
         first_height: Height(2),
         adopted_block_hash: None,
@@ -119,20 +119,20 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
                 volume_id,
                 public_key,
             },
-            holdings: HeldBlocks {
+            held_blocks: HeldBlocks {
                 oldest_block: Height(1),
-                position,
+                chain_end: position,
             },
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             is_running: false,
-            has_votes: fate != NoVotes,
-            log: None,
+            considers_itself_fit_to_vote: fate != NoVotes,
+            consensus_log: None,
             offline_keys: None,
             appointment: None,
         };
         SurvivingDisk {
             label_or_path: node.to_string(),
-            is_in_site: fate != Elsewhere,
+            belongs_to_restored_site: fate != Elsewhere,
             flaw: None,
             state,
         }
@@ -228,8 +228,8 @@ fn restarting_from_a_block_before_a_change_of_owners_or_authority_key_is_refused
     let (base, mut rotated, mut revoking) = (owned(&owner, None), owner.clone(), owner.clone());
     rotated.key = PublicKey([8; 32]);
     revoking.node_revocations.push(Revocation {
-        owner: owner.key,
-        node: member(1).public_key,
+        owner_key: owner.key,
+        node_key: member(1).public_key,
         signature: Signature([0; 64]),
     });
 
@@ -362,10 +362,10 @@ impl World {
             Mutant::OtherCopiesIgnored => end.height = Height(0),
             Mutant::VotesNotNeeded => disks
                 .iter_mut()
-                .for_each(|disk| disk.state.has_votes = true),
-            Mutant::TimelinesIgnored => disks
-                .iter_mut()
-                .for_each(|disk| disk.state.holdings.position.timelines = end.timelines.clone()),
+                .for_each(|disk| disk.state.considers_itself_fit_to_vote = true),
+            Mutant::TimelinesIgnored => disks.iter_mut().for_each(|disk| {
+                disk.state.held_blocks.chain_end.timelines = end.timelines.clone();
+            }),
             _ => {}
         }
 
@@ -473,7 +473,7 @@ fn a_validator_whose_disk_lacks_a_vote_it_signed_does_not_count_towards_the_quor
         epoch: end.epoch,
         height: end.height,
         round: Default::default(),
-        block: end.hash,
+        block_hash: end.hash,
         signatures: VOTERS
             .map(|node| (member(node).public_key, axolotl_common::Signature::MISSING))
             .into(),
@@ -490,14 +490,17 @@ fn a_validator_whose_disk_lacks_a_vote_it_signed_does_not_count_towards_the_quor
     ] {
         let mut disks = disks_of(&fates, false);
         for (disk, fate) in disks.iter_mut().zip(fates) {
-            disk.state.log = Some(LogState {
+            disk.state.consensus_log = Some(ConsensusLogSummary {
                 has_conflict: false,
-                reached: disk.position().height,
-                own: certificate
+                highest_block_ever_held: disk.position().height,
+                last_own_vote: certificate
                     .precommit_of(&disk.state.identity.public_key)
                     .filter(|_| fate != Old),
-                is_short: false,
-                seen: certificate.precommits().filter(|_| fate == Head).collect(),
+                has_lost_tail: false,
+                last_votes_of_validators: certificate
+                    .precommits()
+                    .filter(|_| fate == Head)
+                    .collect(),
             });
         }
 

@@ -16,7 +16,7 @@ async fn blocks_below_a_nonzero_genesis_height_are_neither_restartable_nor_repor
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
     let disk = SurvivingDisk {
         label_or_path: "node1".to_owned(),
-        is_in_site: false,
+        belongs_to_restored_site: false,
         flaw: None,
         state: state.unwrap(),
     };
@@ -42,6 +42,6 @@ async fn blocks_below_a_nonzero_genesis_height_are_neither_restartable_nor_repor
             .contains("History")
     };
     assert!(!lacks_history(&mut survey));
-    survey.disks[0].state.holdings.oldest_block = HIGH_ORIGIN.first_block().next();
+    survey.disks[0].state.held_blocks.oldest_block = HIGH_ORIGIN.first_block().next();
     assert!(lacks_history(&mut survey));
 }

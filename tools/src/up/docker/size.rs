@@ -37,7 +37,7 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
     if nodes == SERVICES && !has_target && first.exists() {
         // No block has the restart's record yet, so these are the lost validators.
         let holdings = HeldBlocks::of(&read_chain(&first, &node_password(args))?)?;
-        let target = holdings.position.validators.len();
+        let target = holdings.chain_end.validators.len();
         if target > nodes {
             let setting = StoredValidatorTarget::NEXT_SETTING;
             store.write(&StoreWrite::ValidatorTarget(StoredValidatorTarget {
@@ -57,7 +57,10 @@ fn first_validators(stored: &StoreContents) -> anyhow::Result<usize> {
         .genesis
         .as_ref()
         .context("the restored registry has no chain")?;
-    Ok(restart.unwrap_or(&genesis.record.record).members.len())
+    Ok(restart
+        .unwrap_or(&genesis.genesis_epoch_record.record)
+        .members
+        .len())
 }
 
 /// Adds what [`record`] wrote to sources that were read before.

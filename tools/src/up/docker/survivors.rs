@@ -47,7 +47,7 @@ pub(super) async fn start(
     }
     for node in status.nodes.values() {
         let is_stopped = node.role == Role::Validator && node.state == NodeState::Stopped;
-        if is_stopped && node.managed && !removed.contains(&node.id.to_string()) {
+        if is_stopped && node.is_managed_by_registry && !removed.contains(&node.id.to_string()) {
             let path = format!("/nodes/{}/start", node.id);
             let started = registry.command(reqwest::Method::POST, &path, Some(json!({})));
             if let Err(error) = started.await {

@@ -22,7 +22,10 @@ fn params_request(chain: &Chain, height: Option<Height>) -> (Hash, Bytes) {
         block_reward: Some(Wei(REWARD)),
         ..ParamsUpdate::default()
     };
-    let change = ParamsChange::Set(Box::new(ParamsRequest { values, height }));
+    let change = ParamsChange::Set(Box::new(ParamsRequest {
+        new_values: values,
+        activation_height: height,
+    }));
     let record = crate::tests::next_record(chain, 2, RecordKind::Params(change));
     let chain = &chain.spec().chain;
     let hash = record.hash(chain);
@@ -79,7 +82,10 @@ fn a_parameter_change_in_a_block_finalised_by_recovery_applies_at_its_scheduled_
             .recovery()
             .stage(ballot(1), &draft, Some(&block))
             .unwrap();
-        assert!(chain.params().unwrap().next.is_none(), "only staged");
+        assert!(
+            chain.params().unwrap().scheduled_params.is_none(),
+            "only staged"
+        );
 
         let record = sign(&chain, draft, &[2, 3, 6]);
         let adopted = activated(chain.recovery().activate(&record, None)).unwrap();

@@ -156,7 +156,7 @@ fn a_malformed_or_invalid_recovery_record_is_refused_and_changes_nothing() {
             r.handover.as_mut().unwrap().seal_statements.pop();
         }),
         ("adopted, but nothing was locked", |r| {
-            r.handover.as_mut().unwrap().is_base_adopted = true;
+            r.handover.as_mut().unwrap().finalizes_locked_base_block = true;
         }),
     ];
     for (what, change) in changes {

@@ -18,8 +18,8 @@ fn open_guarded(dir: &Path) -> Chain {
 pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) -> SignedRecord {
     let (chain, successor) = (&chain.spec().chain, key(98));
     let mut appointment = Appointment {
-        generation,
-        key: successor.public(),
+        authority_generation: generation,
+        authority_key: successor.public(),
         approvals: Vec::new(),
     };
     let decision = appointment.decision();
@@ -47,7 +47,7 @@ fn the_newest_epoch_signing_authority_is_remembered_after_replay_checkpoint_and_
     let succeeds = peer.head().validators.record_hash();
     let draft = draft(&peer, 5, succeeds, &[1, 2], &[1, 2, 5, 6], None);
     let record = SignedRecord {
-        acknowledgements: sign(&peer, draft.clone(), &[1, 2, 5]).acknowledgements,
+        draft_acknowledgements: sign(&peer, draft.clone(), &[1, 2, 5]).draft_acknowledgements,
         ..by_successor(&peer, 2, draft)
     };
     peer.recovery().activate(&record, None).unwrap();

@@ -23,8 +23,8 @@ proptest! {
         let peer = open_four(peer_dir.path(), options(NEVER));
         grow_by(&peer, 60, &[1, 2, 3]);
         peer.close().unwrap();
-        let base = peer.shared.layers.base();
-        let chain = open_four(dir.path(), StorageOptions { copy_batch_bytes, ..options(NEVER) });
+        let base = peer.shared.layered_state.base();
+        let chain = open_four(dir.path(), StorageOptions { state_sync_batch_bytes: copy_batch_bytes, ..options(NEVER) });
         let (mut copy, mut open) = (begin(&peer, &chain), Vec::new());
         for (which, is_interrupted) in steps {
             open.extend(std::iter::from_fn(|| copy.next_check()));

@@ -47,7 +47,7 @@ fn after_heavy_load_a_joining_node_gets_a_fresh_checkpoint_at_most_once_per_inte
     assert_eq!(peer.stats().checkpoint_height, 2);
 
     assert_eq!(replayed(&peer, None), 0);
-    assert_eq!(peer.shared.layers.gas_above_base(), 0);
+    assert_eq!(peer.shared.layered_state.gas_above_base(), 0);
     let written = peer.head().height().0;
     use_gas(&peer, MAX_REPLAYED_GAS);
     assert_eq!(replayed(&peer, None), above(written), "one in an interval");

@@ -19,7 +19,7 @@ fn advance(chain: &Chain, to: u64, voters: &[u8]) {
 fn state_sync_completes_while_the_peer_checkpoints_prunes_and_changes_validators() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let small = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         block_cache_bytes: 0,
         ..options(NEVER)
     };

@@ -290,7 +290,7 @@ fn a_validator_candidate_evicts_other_state_syncs_and_has_no_time_limit_while_do
     let checkpoint = |height| {
         grow_by(&peer, height, &[1, 2, 3]);
         peer.close().unwrap();
-        peer.shared.layers.base()
+        peer.shared.layered_state.base()
     };
     let (mut served, mut now) = (ServedCheckpoints::default(), Instant::now());
     assert!(

@@ -43,7 +43,7 @@ fn a_chain_continuing_an_older_one_starts_as_the_child_of_its_head_without_earli
         (head.header.number, head.header.parent_hash),
         (ORIGIN, OLD_HEAD)
     );
-    assert_eq!(head.last_builder, None);
+    assert_eq!(head.block_builder, None);
     assert_eq!(chain.height_of(&head.hash).unwrap(), Some(Height(ORIGIN)));
     for old in [0, 1, ORIGIN - 1] {
         assert!(chain.block(Height(old)).unwrap().is_none());

@@ -27,7 +27,7 @@ fn open_with(change: impl FnOnce(&mut Value)) -> (TempDir, Chain) {
         ChainSpec::from_document(GenesisDocument::from_value(document).unwrap()).unwrap();
     let dir = tempdir().unwrap();
     let options = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         ..options(NEVER)
     };
     let chain = Chain::open(dir.path(), spec, diff, options, &mut |_| {}).unwrap();
@@ -490,7 +490,7 @@ fn a_tampered_proof_is_refused_or_proves_the_same_receipt() {
                     certificate.signatures.remove(place.index(3));
                 }
                 FinalityProof::Record(signed) => {
-                    signed.acknowledgements.remove(place.index(3));
+                    signed.draft_acknowledgements.remove(place.index(3));
                 }
             }
             proof["blocks"][at]["proof"] = json!(Bytes::from(borsh::to_vec(&short).unwrap()));

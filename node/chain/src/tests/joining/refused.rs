@@ -15,7 +15,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     assert_eq!(heights, EPOCHS);
     // Gives a block after so many right ones.
     let refused = |after: usize, raw: &RawBlock| {
-        let mut walk = EpochWalk::new(chain.clone());
+        let mut walk = StateSyncEpochWalk::new(chain.clone());
         for known in &blocks[..after] {
             walk.follow(known).unwrap();
         }
@@ -43,17 +43,17 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     };
     for (after, raw) in [(0, &of_other), (3, &without_record), (3, &blocks[4])] {
         let fault = refused(after, raw);
-        let expected = matches!(fault, EpochFollowFault::Certificate { .. });
+        let expected = matches!(fault, EpochTransitionFault::Certificate { .. });
         assert!(expected, "{after}: {fault:?}");
     }
     let fault = refused(0, &blocks[1]);
     assert!(
-        matches!(fault, EpochFollowFault::Record { .. }),
+        matches!(fault, EpochTransitionFault::Record { .. }),
         "{fault:?}"
     );
     let fault = refused(1, &blocks[0]);
     assert!(
-        matches!(fault, EpochFollowFault::OutOfOrder(_)),
+        matches!(fault, EpochTransitionFault::OutOfOrder(_)),
         "{fault:?}"
     );
     let other_proof = RawBlock {
@@ -62,7 +62,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     };
     let fault = refused(0, &other_proof);
     assert!(
-        matches!(fault, EpochFollowFault::ProofMismatch(_)),
+        matches!(fault, EpochTransitionFault::ProofMismatch(_)),
         "{fault:?}"
     );
     let garbage = RawBlock {
@@ -71,7 +71,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     };
     let fault = refused(0, &garbage);
     assert!(
-        matches!(fault, EpochFollowFault::Undecodable(_)),
+        matches!(fault, EpochTransitionFault::Undecodable(_)),
         "{fault:?}"
     );
 
@@ -196,7 +196,9 @@ fn state_sync_keeps_the_receipts_of_local_blocks_and_refuses_a_forked_peer() {
     let fork = open_four(fork_dir.path(), uncached);
     grow_by(&fork, 40, &[1, 2, 3]);
     let blocks = epochs(&peer, Height(SERVED), Height(0));
-    let fault = EpochWalk::new(fork).follow(&blocks[0]).unwrap_err();
+    let fault = StateSyncEpochWalk::new(fork)
+        .follow(&blocks[0])
+        .unwrap_err();
     assert!(
         matches!(fault, StateSyncFault::ConflictingBlock(Height(31))),
         "{fault:?}"

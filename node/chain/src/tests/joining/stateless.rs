@@ -139,12 +139,12 @@ fn the_first_block_is_refused_if_the_genesis_state_root_is_wrong() {
     let survey = |root| {
         let document = chain.spec().genesis.clone();
         let spec = ChainSpec::with_state_root(document, root).unwrap();
-        EpochPrecheck::new(spec).follow(&first[0])
+        EpochWalkDryRun::new(spec).follow(&first[0])
     };
     survey(chain.spec().genesis_block.header.state_root).unwrap();
     let fault = survey(B256::repeat_byte(7)).unwrap_err();
     assert!(
-        matches!(fault, EpochFollowFault::OutOfOrder(_)),
+        matches!(fault, EpochTransitionFault::OutOfOrder(_)),
         "{fault:?}"
     );
 }

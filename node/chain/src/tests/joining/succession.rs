@@ -6,8 +6,8 @@ use super::*;
 fn numbers(chain: &Chain) -> Vec<u64> {
     let next = |epoch: &Epoch| {
         let change = chain.epochs().successor(*epoch).unwrap()?;
-        assert_eq!(change.predecessor.number, *epoch);
-        Some(change.signed.record.number)
+        assert_eq!(change.predecessor_record.number, *epoch);
+        Some(change.signed_record.record.number)
     };
     let epochs = std::iter::successors(Some(Epoch(0)), next);
     epochs.map(|epoch| epoch.0).collect()

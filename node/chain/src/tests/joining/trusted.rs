@@ -119,7 +119,7 @@ fn an_epochs_last_block_counts_for_the_next_epoch_only_if_a_quorum_of_the_new_se
         // The next block needs validators that have not joined yet. A newer checkpoint is written where that helps.
         assert_eq!(place(&peer, &served(&peer, &chain)), (Height(30), Epoch(0)));
         peer.shared.checkpointer.lock().join().unwrap();
-        let is_newer = peer.shared.layers.base().height() == 40;
+        let is_newer = peer.shared.layered_state.base().height() == 40;
         assert_eq!(is_newer, proven == Epoch(3));
         peer.close().unwrap();
         let head = served(&peer, &chain);
@@ -161,7 +161,7 @@ fn a_certified_block_is_refused_if_its_validator_change_lacks_the_authoritys_sig
     let FinalityProof::Certificate(certificate) = &mut forged.proof else {
         panic!("{:?}", forged.proof);
     };
-    certificate.block = hash;
+    certificate.block_hash = hash;
     let vote = axolotl_common::certificate::vote_sign_bytes(
         chain_ref,
         certificate.epoch,
@@ -176,10 +176,10 @@ fn a_certified_block_is_refused_if_its_validator_change_lacks_the_authoritys_sig
     forged.block = Block::new(block.header, block.transactions, block.requests)
         .encode()
         .into();
-    let fault = EpochWalk::new(chain).follow(&forged).unwrap_err();
+    let fault = StateSyncEpochWalk::new(chain).follow(&forged).unwrap_err();
     let expected = matches!(
         fault,
-        StateSyncFault::Follow(EpochFollowFault::Planned { .. })
+        StateSyncFault::Follow(EpochTransitionFault::Planned { .. })
     );
     assert!(expected && fault.is_peer_fault(), "{fault:?}");
 }
@@ -191,7 +191,7 @@ fn state_sync_stores_the_blocks_that_begin_epochs_only_after_verifying_all_of_th
     let chain = open_four(dir.path(), options(NEVER));
     let head = served(&peer, &chain);
     let blocks = epochs(&peer, head.proof.height(), Height(0));
-    let mut survey = EpochPrecheck::new(chain.spec().clone());
+    let mut survey = EpochWalkDryRun::new(chain.spec().clone());
     for block in &blocks {
         survey.follow(block).unwrap();
     }
@@ -201,14 +201,14 @@ fn state_sync_stores_the_blocks_that_begin_epochs_only_after_verifying_all_of_th
     assert!(is_empty(&chain));
 
     // The peer gives another block the second time.
-    let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found[1..].to_vec());
+    let mut walk = StateSyncEpochWalk::new(chain.clone()).with_expected_blocks(found[1..].to_vec());
     let fault = walk.follow(&blocks[0]).unwrap_err();
     let expected = matches!(
         fault,
-        StateSyncFault::Follow(EpochFollowFault::OutOfOrder(_))
+        StateSyncFault::Follow(EpochTransitionFault::OutOfOrder(_))
     );
     assert!(expected && is_empty(&chain), "{fault:?}");
-    let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found);
+    let mut walk = StateSyncEpochWalk::new(chain.clone()).with_expected_blocks(found);
     for block in &blocks {
         walk.follow(block).unwrap();
     }
@@ -223,7 +223,7 @@ fn older_blocks_in_a_snapshot_verify_across_validator_changes_and_recoveries() {
     let mut file = Vec::new();
     let contents = chain.snapshots().export(&mut file, true, &mut |_| {});
     let contents = contents.unwrap();
-    let found = (contents.epoch_block_count, contents.older_block_count);
+    let found = (contents.epoch_start_block_count, contents.older_block_count);
     assert_eq!(found, (EPOCHS.len() as u64, HEAD - 1));
     assert_eq!(
         verify_snapshot(chain.spec(), &mut &file[..]).unwrap(),
@@ -271,7 +271,7 @@ fn blocks_skipped_by_state_sync_still_count_as_missing_after_pruning() {
     grow_by(&peer, 1_250, &[1, 2, 3]);
     peer.close().unwrap();
     let small_segments = StorageOptions {
-        segment_bytes: 64 << 10,
+        block_log_segment_bytes: 64 << 10,
         ..options(NEVER)
     };
     let chain = open_four(dir.path(), small_segments);

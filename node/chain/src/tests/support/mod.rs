@@ -163,7 +163,7 @@ pub(crate) fn certificate(block: &Block) -> CommitCertificate {
         epoch: Epoch(0),
         height: Height(block.header.number),
         round: Round(0),
-        block: Hash(block.hash().0),
+        block_hash: Hash(block.hash().0),
         signatures: Vec::new(),
     }
 }

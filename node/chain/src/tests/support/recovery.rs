@@ -11,7 +11,7 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{
         Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, SealStatement,
-        SignedSealStatement, StartId, StatedLock,
+        SealStatementLock, SignedSealStatement, StartId,
     },
     votes::PolkaCertificate,
 };
@@ -28,7 +28,10 @@ pub(crate) fn ballot(attempt: u64) -> Ballot {
         start_number: 1,
         id: StartId([1; 16]),
     };
-    Ballot { start, attempt }
+    Ballot {
+        registry_start: start,
+        attempt,
+    }
 }
 
 /// Opens a chain of validators 1 to 4.
@@ -59,7 +62,7 @@ pub(crate) fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> Co
         epoch,
         height,
         round: Round(0),
-        block: hash,
+        block_hash: hash,
         signatures: signed_votes(chain, epoch, height, VoteKind::Precommit, hash, voters),
     }
 }
@@ -88,35 +91,39 @@ pub(crate) fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
 }
 
 /// A lock of validators 1 to 3 on a block above the head.
-pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> StatedLock {
+pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> SealStatementLock {
     let (epoch, height) = (
         chain.head().validators.epoch(),
         chain.head().height().next(),
     );
-    StatedLock {
+    SealStatementLock {
         proof_of_lock: PolkaCertificate {
             epoch,
             height,
             round: Round(0),
-            block,
+            block_hash: block,
             signatures: signed_votes(chain, epoch, height, VoteKind::Prevote, block, &[1, 2, 3]),
         },
-        carried_record_epoch: carries,
+        locked_block_record_epoch: carries,
     }
 }
 
 /// What a validator says that stands where this chain does and is sealed in every epoch.
-pub(crate) fn statement(chain: &Chain, seed: u8, lock: Option<StatedLock>) -> SignedSealStatement {
+pub(crate) fn statement(
+    chain: &Chain,
+    seed: u8,
+    lock: Option<SealStatementLock>,
+) -> SignedSealStatement {
     let head = chain.head();
     let statement = SealStatement {
         author: key(seed).public(),
         volume: member(seed).volume_id,
         sealed_epoch: Epoch(MAX_HEIGHT),
         ballot: ballot(1),
-        head: head.height(),
+        head_height: head.height(),
         head_hash: Hash(head.hash.0),
-        certificate: head.certificate.clone(),
-        governing_epoch: head.validators.epoch(),
+        head_certificate: head.certificate.clone(),
+        epoch_of_next_block: head.validators.epoch(),
         lock,
         last_vote: None,
         highest_peer_votes: Vec::new(),
@@ -132,7 +139,7 @@ pub(crate) fn draft(
     succeeds: Hash,
     survivors: &[u8],
     members: &[u8],
-    lock: Option<StatedLock>,
+    lock: Option<SealStatementLock>,
 ) -> EpochRecord {
     let head = chain.head();
     let (base_height, base) = match &lock {
@@ -153,14 +160,18 @@ pub(crate) fn draft(
                 .map(|seed| statement(chain, *seed, lock.clone()))
                 .collect(),
             base_block_hash: base,
-            is_base_adopted: lock.is_some(),
+            finalizes_locked_base_block: lock.is_some(),
         })),
         ownership: None,
     }
 }
 
 /// The draft of epoch `number` in which 1 and 2 survive epoch 0, with 5 and 6 in the place of 3 and 4.
-pub(crate) fn two_survive(chain: &Chain, number: u64, lock: Option<StatedLock>) -> EpochRecord {
+pub(crate) fn two_survive(
+    chain: &Chain,
+    number: u64,
+    lock: Option<SealStatementLock>,
+) -> EpochRecord {
     let succeeds = chain.head().validators.record_hash();
     draft(chain, number, succeeds, &[1, 2], &[1, 2, 5, 6], lock)
 }
@@ -170,7 +181,7 @@ pub(crate) fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord
     let chain = &chain.spec().chain;
     let hash = draft.hash(chain);
     let mut signed = draft.sign(chain, &authority());
-    signed.acknowledgements = by
+    signed.draft_acknowledgements = by
         .iter()
         .map(|seed| DraftAcknowledgement::new(chain, ballot(1), &hash, &key(*seed)))
         .collect();

@@ -28,25 +28,25 @@ impl AgentTurn<'_> {
 
         let context = RecordCheckContext {
             chain: self.chain,
-            authorities: &self.config.seat_rules.authorities,
+            authorities: &self.config.seat_change_rules.authorities,
             validators,
             next_height: self.node_view.head.height.next(),
             forks: self.node_view.forks,
-            genesis_fork: self.config.seat_rules.genesis_fork,
+            genesis_fork: self.config.seat_change_rules.genesis_fork,
             params: &self.node_view.params,
-            fixed_params: &self.config.seat_rules.fixed_params,
+            genesis_only_params: &self.config.seat_change_rules.genesis_only_params,
         };
 
         let outlook = PeerLivenessView::from(self.node_view);
         let seat_view = SeatChangeContext {
             chain: self.chain,
-            rules: &self.config.seat_rules,
+            rules: &self.config.seat_change_rules,
             obeyed_authority_generation: outlook.obeyed_authority_generation,
             validators,
             is_silent: &|key| driver.is_silent(now, key),
             is_live: &|key| outlook.is_live(driver, now, validators, key),
-            has_fixed_administrators: outlook.has_fixed_administrators,
-            has_adopted_short_signatures: outlook.has_adopted_short_signatures,
+            admins_forbid_replacement: outlook.admins_forbid_replacement,
+            authority_signs_short_form: outlook.authority_signs_short_form,
         };
 
         action(self.pending_records, &context, &seat_view)
@@ -113,7 +113,7 @@ impl AgentTurn<'_> {
         let outcome = self.with_pending_records(|pending, context, seat_view| {
             let would_vote_for = |record: &PendingRecord| {
                 let known_for = now.saturating_sub(record.received_at);
-                seat_view.judge(&record.signed, known_for).is_ok()
+                seat_view.judge(&record.signed_record, known_for).is_ok()
             };
             pending.insert(context, signed, now, would_vote_for)
         });
@@ -180,9 +180,9 @@ impl AgentTurn<'_> {
         let gains_vote = has_seat_afterwards && (!has_seat_now || ends_sealed_epoch);
 
         // A node that could not vote must not accept a seat: it would count as a failed validator.
-        let is_fit = self.node_view.volume_unfitness.is_none() && !self.driver.is_unfit();
+        let is_fit = self.node_view.volume_unfit_reason.is_none() && !self.driver.is_unfit();
         let supports_all_forks =
-            self.node_view.forks.newest() <= self.config.seat_rules.newest_fork;
+            self.node_view.forks.newest() <= self.config.seat_change_rules.newest_supported_fork;
 
         gains_vote && is_fit && supports_all_forks
     }

@@ -27,12 +27,12 @@ pub(super) fn config(number: u8) -> ConsensusConfig {
         incarnation: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             term_blocks: 1_000,
             min_term_blocks: None,
         },
         max_block_bytes: 1_000,
-        read_summary: summary,
+        read_block_summary: summary,
     }
 }
 
@@ -57,9 +57,9 @@ pub(super) fn start(height: u64, validators: &Arc<ValidatorSet>) -> HeightStart 
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        limits: None,
+        consensus_params: None,
         parent_builder: Some(key(2).public()),
-        named_next_leader: None,
+        next_leader_named_by_parent: None,
         previous_validators: None,
         parent_certificate: None,
     }
@@ -76,7 +76,7 @@ pub(super) fn vote_of(
         height,
         round: Round(0),
         kind,
-        block,
+        block_hash: block,
         validator: key(validator).public(),
     };
     ConsensusSigner::new(chain(), key(validator))
@@ -87,7 +87,7 @@ pub(super) fn vote_of(
 
 pub(super) fn message(payload: Payload) -> Input {
     Input::Message(Message {
-        copy_number: 0,
+        gossip_dedup_nonce: 0,
         payload,
     })
 }
@@ -102,7 +102,7 @@ pub(super) fn proposal(filling: u8) -> Input {
         epoch: EPOCH,
         height: HEIGHT,
         round: Round(0),
-        block: hash,
+        block_hash: hash,
         valid_round: None,
         proposer: key(2).public(),
     };
@@ -128,7 +128,7 @@ pub(super) fn polka() -> PolkaCertificate {
         epoch: EPOCH,
         height: HEIGHT,
         round: Round(0),
-        block: block(1).0,
+        block_hash: block(1).0,
         signatures: signatures(VoteKind::Prevote, block(1).0),
     }
 }
@@ -140,7 +140,7 @@ pub(super) fn skip_to_round(round: u32) -> RoundCertificate {
             height: HEIGHT,
             round: Round(round),
             kind: VoteKind::Prevote,
-            block: None,
+            block_hash: None,
             validator: key(validator).public(),
         };
         let signed = ConsensusSigner::new(chain(), key(validator))
@@ -149,7 +149,7 @@ pub(super) fn skip_to_round(round: u32) -> RoundCertificate {
             .unwrap();
         RoundSignature {
             kind: VoteKind::Prevote,
-            block: None,
+            block_hash: None,
             validator: signed.vote.validator,
             signature: signed.signature,
         }
@@ -259,11 +259,11 @@ impl Bench {
     }
 
     pub(super) fn try_statement(&self) -> Result<SealStatement, MissingLockPart> {
-        let head = StatedHead {
+        let head = SealStatementHead {
             height: Height(4),
             hash: Hash([4; 32]),
             certificate: None,
-            governing_epoch: EPOCH,
+            epoch_of_next_block: EPOCH,
         };
         // The block's last byte stands for the number of a planned record that it carries.
         let carries = |bytes: &[u8]| bytes.last().map(|b| Epoch(u64::from(*b)));
@@ -273,7 +273,7 @@ impl Bench {
 
 pub(super) fn ballot() -> Ballot {
     Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 1,
             id: StartId([7; 16]),
         },

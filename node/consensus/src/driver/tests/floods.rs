@@ -14,7 +14,7 @@ fn largest(height: u64, round: u32, proposer: u8, filling: u8) -> Message {
         epoch: Epoch(3),
         height,
         round: Round(round),
-        block: Hash::sha256(&bytes),
+        block_hash: Hash::sha256(&bytes),
         valid_round: None,
         proposer: key.public(),
     };
@@ -25,7 +25,7 @@ fn largest(height: u64, round: u32, proposer: u8, filling: u8) -> Message {
     let block = bytes.into();
     let payload = Payload::Proposal { proposal, block };
     Message {
-        copy_number: 0,
+        gossip_dedup_nonce: 0,
         payload,
     }
 }
@@ -44,13 +44,13 @@ fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
             epoch: Epoch(3),
             height: Height(height),
             round: Round(0),
-            block: Hash([1; 32]),
+            block_hash: Hash([1; 32]),
             signatures: [2, 3, 4]
                 .map(|n| (key(n).public(), Signature::MISSING))
                 .into(),
         });
         Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload,
         }
     };

@@ -100,7 +100,7 @@ fn between_heavy_rounds_an_empty_block_is_delayed_until_ordinary_work_arrives() 
 
 #[test]
 fn failed_heavy_rounds_back_off_until_one_succeeds() {
-    let mut rounds = HeavyRounds::default();
+    let mut rounds = HeavyTransactionRounds::default();
     let pauses = [false, false, false, false, true, false].map(|is_decided| {
         rounds.start(ms(0), Height(1));
         if is_decided {

@@ -35,7 +35,7 @@ impl Gossip {
     fn run(&mut self, mut link: impl FnMut(usize, Message) -> Option<Message>) {
         while let Some((node, input)) = self.net.queue.pop_front() {
             match input {
-                Input::Message(message) if message.copy_number != RELAYED => {
+                Input::Message(message) if message.gossip_dedup_nonce != RELAYED => {
                     if let Some(message) = link(node, message) {
                         self.step(node, Input::Message(message));
                     }
@@ -57,7 +57,7 @@ impl Gossip {
             }
             if is_admitted
                 && relays.should_relay(Now::ZERO, height, message)
-                && message.copy_number != RELAYED
+                && message.gossip_dedup_nonce != RELAYED
                 && !driver.is_vote_for_sole_proposal(message)
                 && !deferred.defer(driver, message)
             {
@@ -75,7 +75,7 @@ impl Gossip {
             }
         }
         for mut message in due {
-            message.copy_number = RELAYED;
+            message.gossip_dedup_nonce = RELAYED;
             for other in (0..4).filter(|other| *other != node) {
                 let input = Input::Message(message.clone());
                 self.net.queue.push_back((other, input));
@@ -113,7 +113,7 @@ fn twin() -> Message {
         epoch: Epoch(0),
         height: Height(1),
         round: Round(0),
-        block: hash,
+        block_hash: hash,
         valid_round: None,
         proposer,
     };
@@ -121,7 +121,7 @@ fn twin() -> Message {
     let proposal = proposal.unwrap().unwrap();
     let payload = Payload::Proposal { proposal, block };
     Message {
-        copy_number: 0,
+        gossip_dedup_nonce: 0,
         payload,
     }
 }
@@ -176,7 +176,7 @@ fn a_double_vote_is_detected_even_if_it_arrives_before_the_proposal() {
             height: Height(1),
             round: Round(0),
             kind: VoteKind::Prevote,
-            block: Some(block),
+            block_hash: Some(block),
             validator: liar,
         };
         let payload = Payload::Vote(
@@ -188,7 +188,7 @@ fn a_double_vote_is_detected_even_if_it_arrives_before_the_proposal() {
         gossip.step(
             node,
             Input::Message(Message {
-                copy_number: 0,
+                gossip_dedup_nonce: 0,
                 payload,
             }),
         );

@@ -26,10 +26,11 @@ impl Actor for Censoring {
 
 /// Changes a heartbeat of the liar: the victim is silent, and signed two votes in one place.
 pub(crate) fn accuse(beat: &mut Heartbeat, victim: PublicKey) {
-    beat.votes.retain(|report| report.validator != victim);
-    beat.votes.push(VoteReport {
+    beat.received_votes
+        .retain(|report| report.validator != victim);
+    beat.received_votes.push(VoteReport {
         validator: victim,
-        height: Height(0),
+        last_vote_height: Height(0),
         last_vote_age_ms: 60_000,
         votes_missing_for_ms: Some(60_000),
     });
@@ -39,12 +40,12 @@ pub(crate) fn accuse(beat: &mut Heartbeat, victim: PublicKey) {
             height: Height(1),
             round: Round(round),
             kind,
-            block: None,
+            block_hash: None,
             validator: victim,
         },
         signature: Signature([7; 64]),
     };
-    beat.evidence = vec![EquivocationEvidence::Votes {
+    beat.equivocation_evidence = vec![EquivocationEvidence::Votes {
         first: vote(VoteKind::Prevote, 0),
         second: vote(VoteKind::Prevote, 1),
     }];

@@ -29,9 +29,9 @@ impl Actor for EquivocatingProposer {
                 };
                 let bytes = twin.encode();
                 let hash = ledger::hash(&bytes);
-                let first = proposal.proposal.block;
+                let first = proposal.proposal.block_hash;
                 let proposal = Proposal {
-                    block: hash,
+                    block_hash: hash,
                     ..proposal.proposal
                 };
                 let place = (proposal.height, proposal.round);

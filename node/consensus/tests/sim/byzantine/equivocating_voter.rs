@@ -20,8 +20,8 @@ impl Actor for EquivocatingVoter {
             let proposal = &proposal.proposal;
             let place = (proposal.height, proposal.round);
             let blocks = self.blocks.entry(place).or_default();
-            if !blocks.contains(&proposal.block) {
-                blocks.push(proposal.block);
+            if !blocks.contains(&proposal.block_hash) {
+                blocks.push(proposal.block_hash);
             }
         }
     }
@@ -33,14 +33,14 @@ impl Actor for EquivocatingVoter {
         let vote = vote.vote;
         let place = (vote.height, vote.round);
         let blocks = self.blocks.get(&place).map_or(&[][..], Vec::as_slice);
-        let other = match (blocks, vote.block) {
+        let other = match (blocks, vote.block_hash) {
             ([a, b, ..], _) => return cast.split_vote(vote, (*a, *b)),
             ([a], None) => Some(*a),
             _ => None,
         };
         let (left, right) = cast.halves();
         let other = cast.sign_vote(Vote {
-            block: other,
+            block_hash: other,
             ..vote
         });
         vec![(left, message), (right, other)]

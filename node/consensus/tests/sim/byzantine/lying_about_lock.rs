@@ -17,18 +17,18 @@ impl Actor for LyingAboutLock {
             let p = &proposal.proposal;
             self.proposed
                 .entry((p.height, p.epoch, p.round))
-                .or_insert(p.block);
+                .or_insert(p.block_hash);
         }
     }
 
     fn says(&mut self, cast: &mut Cast<'_>, message: Message) -> Outgoing {
         let all = cast.peers.clone();
         if let Some(vote) = own_vote(&message, cast.key, VoteKind::Prevote)
-            && vote.block.is_none()
+            && vote.block_hash.is_none()
             && let Some(block) = self.proposed.get(&(vote.height, vote.epoch, vote.round))
         {
             let lie = axolotl_consensus::message::Vote {
-                block: Some(*block),
+                block_hash: Some(*block),
                 ..vote
             };
             return vec![(all, cast.sign_vote(lie))];

@@ -55,7 +55,10 @@ impl Cast<'_> {
         let (left, right) = self.halves();
         let mut to = |block| {
             let block = Some(block);
-            self.sign_vote(Vote { block, ..vote })
+            self.sign_vote(Vote {
+                block_hash: block,
+                ..vote
+            })
         };
         vec![(left, to(low)), (right, to(high))]
     }
@@ -86,7 +89,7 @@ impl Cast<'_> {
         let bytes = block.encode();
         let hash = ledger::hash(&bytes);
         let proposal = Proposal {
-            block: hash,
+            block_hash: hash,
             ..proposal
         };
         Some((hash, self.sign_proposal(proposal, bytes)))
@@ -95,7 +98,7 @@ impl Cast<'_> {
     fn message(&mut self, payload: Payload) -> Message {
         self.copy += 1;
         Message {
-            copy_number: self.copy,
+            gossip_dedup_nonce: self.copy,
             payload,
         }
     }

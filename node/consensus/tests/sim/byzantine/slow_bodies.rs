@@ -29,15 +29,21 @@ impl Actor for SlowBodies {
                 else {
                     return Vec::new();
                 };
-                self.slow.insert(proposal.proposal.block, hash);
+                self.slow.insert(proposal.proposal.block_hash, hash);
                 vec![(all, slow)]
             }
             Payload::Vote(vote) => {
                 let vote = vote.vote;
-                match vote.block.and_then(|block| self.slow.get(&block)) {
+                match vote.block_hash.and_then(|block| self.slow.get(&block)) {
                     Some(slow) => {
                         let block = Some(*slow);
-                        vec![(all, cast.sign_vote(Vote { block, ..vote }))]
+                        vec![(
+                            all,
+                            cast.sign_vote(Vote {
+                                block_hash: block,
+                                ..vote
+                            }),
+                        )]
                     }
                     None => vec![(all, message)],
                 }

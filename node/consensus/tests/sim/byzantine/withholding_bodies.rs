@@ -14,7 +14,7 @@ impl Actor for WithholdingBodies {
             return vec![(cast.peers.clone(), message)];
         };
         let stunted = Message {
-            copy_number: message.copy_number,
+            gossip_dedup_nonce: message.gossip_dedup_nonce,
             payload: Payload::Proposal {
                 proposal: *proposal,
                 block: vec![0; 40].into(),

@@ -56,7 +56,7 @@ impl Invariant for Agreement {
             return Ok(());
         };
         let vote = &signed.vote;
-        let (VoteKind::Precommit, Some(block)) = (vote.kind, vote.block) else {
+        let (VoteKind::Precommit, Some(block)) = (vote.kind, vote.block_hash) else {
             return Ok(());
         };
         let place = (vote.epoch, vote.height, vote.round, block);

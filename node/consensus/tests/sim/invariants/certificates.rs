@@ -27,7 +27,7 @@ impl Invariant for Certificates {
             }
         };
         let set = ValidatorSet::new(&chain_ref(), &below.record, below.rule);
-        if (certificate.height, certificate.block) != (height, block.hash) {
+        if (certificate.height, certificate.block_hash) != (height, block.hash) {
             return Err(format!(
                 "node {node}: certificate of another block at {height}"
             ));

@@ -37,13 +37,13 @@ impl Invariant for DoubleSign {
 
     fn sent(&mut self, node: usize, message: &Message) -> Result<(), String> {
         let (author, said) = match &message.payload {
-            Payload::Vote(SignedVote { vote, .. }) => (vote.validator, (vote.block, None)),
+            Payload::Vote(SignedVote { vote, .. }) => (vote.validator, (vote.block_hash, None)),
             Payload::Proposal {
                 proposal: SignedProposal { proposal, .. },
                 ..
             } => (
                 proposal.proposer,
-                (Some(proposal.block), proposal.valid_round),
+                (Some(proposal.block_hash), proposal.valid_round),
             ),
             _ => return Ok(()),
         };

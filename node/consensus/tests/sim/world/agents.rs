@@ -9,10 +9,10 @@ use axolotl_common::{
         Ballot, RecordRejection, RecordValidationError, SignedSealNote, validate_draft,
         validate_record,
     },
-    registry_api::{self, Directive, RecoveryAnswer, StagedDraft},
+    registry_api::{self, Directive, RecoveryAnswer, StagedRecoveryDraft},
 };
 use axolotl_consensus::{
-    Input, StatedHead,
+    Input, SealStatementHead,
     agent::{
         ActivationOutcome, AgentEffect, AgentEvent, AgentInput, ConnectedPeer, DirectiveAnswer,
         DirectiveSuccess, LocalView, ReplyTicket, highest_seals_in,
@@ -85,32 +85,32 @@ impl World {
         let closed = closed.map(|(peer, at)| (key(*peer).public(), since(*at)));
         Some(LocalView {
             stored_promises: disk.promises,
-            mandate: disk.mandate,
-            highest_generation_in_chain: chain
+            last_obeyed_authority: disk.mandate,
+            chain_authority_generation: chain
                 .set
                 .charter()
                 .map_or(0, |charter| charter.generation()),
             validator_sets: Arc::clone(&chain.sets),
-            has_fixed_administrators: false,
-            head: StatedHead {
+            admins_forbid_replacement: false,
+            head: SealStatementHead {
                 height: chain.height(),
                 hash: chain.head(),
                 certificate: last.and_then(|stored| stored.proof.certificate().cloned()),
-                governing_epoch: chain.set.epoch(),
+                epoch_of_next_block: chain.set.epoch(),
             },
             validators: Arc::clone(&chain.set),
             newest_recovery_record: chain.newest.clone(),
-            staged_draft: staged.map(|staged| StagedDraft {
+            staged_draft: staged.map(|staged| StagedRecoveryDraft {
                 ballot: staged.ballot,
                 draft: Box::new(staged.draft.clone()),
             }),
             staged_adopted_block: staged.and_then(|staged| staged.block.clone()),
-            volume_unfitness: None,
+            volume_unfit_reason: None,
             is_data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
             params: chain.params,
             connected_peers: self.peers(node),
-            closed_connections: closed.collect(),
+            time_since_close_by_peer: closed.collect(),
             uptime: since(running.since),
             time_since_last_decision: running.decided.map(since),
         })
@@ -202,10 +202,10 @@ impl World {
         if answer.outcome == Ok(DirectiveSuccess::ShuttingDown) {
             self.after(0, Event::Fault(Fault::Loss(LossFault::Lose(vec![node]))));
         }
-        if let (None, Some(said)) = (Reply::of(reply), &answer.recovery) {
+        if let (None, Some(said)) = (Reply::of(reply), &answer.recovery_answer) {
             self.splitter.hear(said);
         }
-        let (Some(to), Some(said)) = (Reply::of(reply), answer.recovery.as_mut()) else {
+        let (Some(to), Some(said)) = (Reply::of(reply), answer.recovery_answer.as_mut()) else {
             return Ok(());
         };
         if let (Ok(DirectiveSuccess::RegistryAccepted), Some(start)) =
@@ -220,7 +220,7 @@ impl World {
             let event = Event::Answer {
                 to,
                 node,
-                answer: answer.recovery.unwrap_or_default(),
+                answer: answer.recovery_answer.unwrap_or_default(),
                 refusal: answer
                     .outcome
                     .err()
@@ -247,7 +247,7 @@ impl World {
                 None => format!("lie that is not seen: {lie:?}"),
             });
         }
-        if let Some(signed) = said.statement.as_deref_mut() {
+        if let Some(signed) = said.seal_statement.as_deref_mut() {
             let mut statement = signed.statement.clone();
             lie.tell(&mut statement);
             *signed = statement.sign(&chain_ref(), &self.nodes[node].key);
@@ -261,10 +261,10 @@ impl World {
             return Ok(());
         }
         let stated = said
-            .statement
+            .seal_statement
             .as_ref()
             .map(|signed| signed.statement.ballot);
-        let staged = said.acknowledgement.as_ref().map(|done| done.ballot);
+        let staged = said.draft_acknowledgement.as_ref().map(|done| done.ballot);
         for ballot in stated.into_iter().chain(staged) {
             let highest = *self.answered.entry(node).or_insert(ballot);
             if ballot < highest {
@@ -386,7 +386,7 @@ impl World {
         self.nodes[node].disk.staged = Some(Staged {
             ballot,
             draft: draft.clone(),
-            block: placed.adopted_block,
+            block: placed.executed_adopted_block,
         });
         self.log(format_args!("{node} has staged epoch {}", draft.number));
         self.survives(node).then_some(Ok(()))
@@ -422,7 +422,7 @@ impl World {
         if !self.survives(node) {
             return Ok(None);
         }
-        match placed.adopted_block {
+        match placed.executed_adopted_block {
             Some(block) => {
                 self.count("adopted block in force");
                 self.store(node, block, FinalityProof::Record(Box::new(signed.clone())))?;
@@ -506,7 +506,9 @@ impl World {
             let mut record = good.record.clone();
             change(&mut record);
             let mut record = record.sign(&chain_ref(), &authority());
-            record.acknowledgements.clone_from(&good.acknowledgements);
+            record
+                .draft_acknowledgements
+                .clone_from(&good.draft_acknowledgements);
             record
         });
         for node in 0..self.nodes.len() {

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Height, PublicKey,
-    registry_api::{DataBudget, Directive, HistoryReport},
+    registry_api::{BlockRetentionReport, DataBudget, Directive},
 };
 use axolotl_consensus::prunable_below;
 use rand::Rng;
@@ -30,9 +30,9 @@ fn is_copy_below(node: &Node, below: Height) -> bool {
 
 impl World {
     /// Returns what a node reports about its blocks.
-    pub(super) fn history_report(&self, node: usize) -> Option<HistoryReport> {
-        Some(HistoryReport {
-            budget: self.machine.has_budgets.then_some(DataBudget {
+    pub(super) fn history_report(&self, node: usize) -> Option<BlockRetentionReport> {
+        Some(BlockRetentionReport {
+            data_size_budget: self.machine.has_budgets.then_some(DataBudget {
                 limit_bytes: 1 << 30,
                 used_bytes: 2 << 30,
             }),

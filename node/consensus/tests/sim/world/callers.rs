@@ -12,7 +12,7 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_consensus::{LastReceivedVote, agent::Unfitness};
+use axolotl_consensus::{LastReceivedVote, agent::UnfitToVoteReason};
 use axolotl_registry_core::{
     SentDirectives, VerifiedCaller,
     instance::{CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance},
@@ -58,13 +58,13 @@ impl World {
             instance: Instance {
                 node: NodeId::numbered(node.number as u64 + 1),
                 spawn_attempt: 0,
-                info: RuntimeInfo::Process { pid: 1 },
+                runtime_info: RuntimeInfo::Process { pid: 1 },
                 runtime_handle: node.boot.to_string(),
                 public_rpc_url: None,
                 machine: None,
             },
-            origin: InstanceOrigin::External,
-            ended: match machine.contains_key(&node.number) {
+            created_by: InstanceOrigin::External,
+            exit: match machine.contains_key(&node.number) {
                 true => None,
                 // A forecast is about nodes that vanish. After a crash the registry counts on a restart.
                 false if self.forecast.is_some() => Some(InstanceExit::Clean),
@@ -136,21 +136,21 @@ impl World {
         let token = TokenId::Instance(NodeId::numbered(number as u64));
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(number as u64)),
-            wants_first_seat: false,
+            wants_first_genesis_seat: false,
             role: self.role(node),
             volume_id: self.nodes[node].disk.volume,
             incarnation: boot,
-            process: ProcessId(process),
+            process_id: ProcessId(process),
             epoch: Some(self.nodes[node].disk.chain.set.epoch()),
             genesis_hash: None,
-            addresses: vec![format!("/dns4/node{number}/tcp/50051")],
+            p2p_addresses: vec![format!("/dns4/node{number}/tcp/50051")],
             http_url: format!("http://node{number}:8080"),
             rpc_url: format!("http://node{number}:8545"),
-            version: String::new(),
+            software_version: String::new(),
             zone: None,
-            versions: SupportedVersions {
+            supported_versions: SupportedVersions {
                 supports_owners: true,
-                supports_charter: self.setup.charter.is_some(),
+                supports_owners_charter: self.setup.charter.is_some(),
                 newest_params_version: self.setup.charter.map_or(0, |_| PARAMS_VERSION),
                 ..SupportedVersions::default()
             },
@@ -221,7 +221,7 @@ impl World {
                 .as_ref()
                 .and_then(|running| Some((now - running.decided?) / 1_000)),
             height: self.nodes[node].disk.chain.height(),
-            certificate: self.nodes[node]
+            head_certificate: self.nodes[node]
                 .disk
                 .chain
                 .start()
@@ -254,11 +254,11 @@ impl World {
             self.show_proofs(
                 node,
                 health
-                    .proofs
+                    .frontier_proofs
                     .clone()
-                    .with_highest(health.certificate.clone()),
+                    .with_highest(health.highest_certificate.clone()),
             )?;
-            if !health.must_keep_holding_votes {
+            if !health.is_still_ordered_not_to_vote {
                 self.release(node)?;
             }
         }
@@ -283,13 +283,13 @@ impl World {
         let votes = votes.filter(|last| last.validator != own);
         let report = |last: &LastReceivedVote| VoteReport {
             validator: last.validator,
-            height: last.height,
+            last_vote_height: last.height,
             last_vote_age_ms: ms(last.last_seen_at),
             votes_missing_for_ms: last.behind_others_since.map(ms),
         };
-        beat.votes = votes.map(report).collect();
+        beat.received_votes = votes.map(report).collect();
         let evidence = self.evidence.iter().filter(|((by, _), _)| *by == node);
-        beat.evidence = evidence.map(|(_, evidence)| evidence.clone()).collect();
+        beat.equivocation_evidence = evidence.map(|(_, evidence)| evidence.clone()).collect();
         if self.setup.plan.actors.get(&node) == Some(&ActorKind::Censoring) {
             censoring::accuse(beat, self.nodes[censoring::VICTIM].key.public());
         }
@@ -317,19 +317,19 @@ impl World {
         let node_id: NodeId = "stranger".parse().unwrap();
         let request = RegisterRequest {
             node_id: Some(node_id.clone()),
-            wants_first_seat: false,
+            wants_first_genesis_seat: false,
             role: Role::Validator,
             volume_id: VolumeId([0xee; 16]),
             incarnation: 1,
-            process: ProcessId([0xee; 16]),
+            process_id: ProcessId([0xee; 16]),
             epoch: None,
             genesis_hash: None,
-            addresses: vec!["/dns4/stranger/tcp/50051".to_owned()],
+            p2p_addresses: vec!["/dns4/stranger/tcp/50051".to_owned()],
             http_url: "http://stranger:8080".to_owned(),
             rpc_url: "http://stranger:8545".to_owned(),
-            version: String::new(),
+            software_version: String::new(),
             zone: None,
-            versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::default(),
         };
         let counter = self.counter();
         let signed = VerifiedCaller {
@@ -352,34 +352,34 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
-            certificate: None,
+            head_certificate: None,
             head_timestamp: None,
-            damage: None,
+            block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: None,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
-            tls_expiry: None,
-            proposal: None,
-            txpool_synced_epoch: None,
-            state: None,
-            data_lost: false,
+            tls_expires_unix_s: None,
+            pending_governance_proposal: None,
+            txpools_copied_up_to_epoch: None,
+            state_history: None,
+            is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
-            history: None,
+            block_retention: None,
             peer_count: 0,
             reachable_peers: Vec::new(),
             syncing: false,
-            catching_up: None,
+            catch_up_progress: None,
             resources: None,
             last_commit_age_ms: None,
-            commits: None,
+            commit_stats: None,
             voting: false,
             unfit_reason: None,
             sealed_epoch: None,
-            votes: Vec::new(),
-            proposal_faults: Vec::new(),
-            evidence: Vec::new(),
+            received_votes: Vec::new(),
+            block_proposal_faults: Vec::new(),
+            equivocation_evidence: Vec::new(),
         };
         let signed = VerifiedCaller {
             key,
@@ -406,9 +406,9 @@ impl World {
             is_up && self.net.joins(node, other.number) && !self.deluded
         });
         let unfit = of_node.is_unfit().then_some(if running.hang.is_hung() {
-            Unfitness::Hung
+            UnfitToVoteReason::Hung
         } else {
-            Unfitness::LostVote
+            UnfitToVoteReason::LostVote
         });
         let floor = self.floor_of(node);
         Some(Heartbeat {
@@ -423,34 +423,34 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
-            certificate: None,
+            head_certificate: None,
             head_timestamp: None,
-            damage: None,
+            block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: floor,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
-            tls_expiry: None,
-            proposal: None,
-            txpool_synced_epoch: None,
-            state: None,
-            data_lost: self.machine.vanished.get(&node) == Some(&true),
+            tls_expires_unix_s: None,
+            pending_governance_proposal: None,
+            txpools_copied_up_to_epoch: None,
+            state_history: None,
+            is_data_directory_lost: self.machine.vanished.get(&node) == Some(&true),
             is_archive_node: false,
             params: None,
-            history: self.history_report(node).filter(|_| floor.is_none()),
+            block_retention: self.history_report(node).filter(|_| floor.is_none()),
             peer_count: 0,
             reachable_peers: others.map(|other| other.key.public()).collect(),
             syncing: running.syncing,
-            catching_up: None,
+            catch_up_progress: None,
             resources: self.resources(node),
             last_commit_age_ms: None,
-            commits: None,
+            commit_stats: None,
             voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),
             unfit_reason: unfit.map(|why| Notice::new(why.code(), why)),
             sealed_epoch: sealed,
-            votes: Vec::new(),
-            proposal_faults: Vec::new(),
-            evidence: Vec::new(),
+            received_votes: Vec::new(),
+            block_proposal_faults: Vec::new(),
+            equivocation_evidence: Vec::new(),
         })
     }
 
@@ -468,7 +468,7 @@ impl World {
             node_id: NodeId::numbered(node as u64 + 1),
             directive_number: 0,
             refusal,
-            recovery: Some(Box::new(answer)),
+            recovery_answer: Some(Box::new(answer)),
         };
         let signed = VerifiedCaller {
             key,

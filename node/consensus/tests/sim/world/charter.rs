@@ -1,7 +1,7 @@
 //! Owners with a charter: their genesis, proposals and appointments; see `sim/charters.rs`.
 
 use axolotl_common::{
-    Appointment, ApprovableDecision, Approval, AuthorityMandate, Epoch, KeyPair,
+    Appointment, ApprovableDecision, Approval, Epoch, KeyPair, LastObeyedAuthority,
     owners::OwnersCharter,
     recovery::{RegistryStart, StartId, max_counter_before_generation},
     registry_api::{Directive, OwnerChange},
@@ -26,8 +26,8 @@ pub(super) fn appointee() -> KeyPair {
 /// Returns an appointment that names the owner set of the genesis.
 pub(super) fn appoint(key: &KeyPair, signers: impl Iterator<Item = KeyPair>) -> Appointment {
     let blank = Appointment {
-        generation: 1,
-        key: key.public(),
+        authority_generation: 1,
+        authority_key: key.public(),
         approvals: Vec::new(),
     };
     let decision = blank.decision_of_owners(&OwnersCharter::default());
@@ -54,7 +54,9 @@ impl World {
         let obeyed = appointed
             .filter(|authority| lowest.is_some_and(|lowest| authority.generation >= lowest));
         obeyed
-            .inspect(|authority| disk.mandate = AuthorityMandate::of(*authority, &disk.chain.set))
+            .inspect(|authority| {
+                disk.mandate = LastObeyedAuthority::of(*authority, &disk.chain.set);
+            })
             .is_some()
     }
 

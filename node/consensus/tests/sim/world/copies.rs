@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use axolotl_common::{
-    BlockRanges, EpochRecord, Height, ProcessId, PublicKey, registry_api::HistoryOffer,
+    BlockRanges, EpochRecord, Height, ProcessId, PublicKey, registry_api::OldBlocksOffer,
 };
 use rand::{Rng, seq::IndexedRandom};
 
@@ -166,9 +166,9 @@ impl World {
         let mut readers = BTreeSet::new();
         for label in core.history().wanted_readers(now) {
             let node = number(&label);
-            let offer = HistoryOffer {
-                reader_process: ProcessId([node as u8; 16]),
-                node: Some(label),
+            let offer = OldBlocksOffer {
+                serving_process_id: ProcessId([node as u8; 16]),
+                data_source_node: Some(label),
                 offered_blocks: Some(holdings[node].clone()),
             };
             if core

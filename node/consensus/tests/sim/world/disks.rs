@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::Height;
-use axolotl_consensus::{KnownLogLosses, LogEntry, LogRecord};
+use axolotl_consensus::{KnownConsensusLogLosses, LogEntry, LogRecord};
 use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::StoreWrite};
 use rand::Rng;
 
@@ -125,7 +125,7 @@ impl World {
     pub(super) fn remember(
         &mut self,
         node: usize,
-        amnesia: KnownLogLosses,
+        amnesia: KnownConsensusLogLosses,
     ) -> Result<(), Violation> {
         let before = std::mem::replace(&mut self.nodes[node].disk.amnesia, amnesia);
         if before != amnesia {

@@ -62,7 +62,7 @@ impl World {
         let has_voted = state.nodes.all().get(label).is_some_and(|node| {
             let beat = node.volatile.last_heartbeat.as_ref();
             let is_missed = state
-                .conduct
+                .validator_conduct
                 .silences()
                 .contains_key(&node.record.public_key);
             beat.is_some_and(|(_, beat)| beat.voting) && !is_missed

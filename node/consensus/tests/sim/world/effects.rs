@@ -147,7 +147,7 @@ impl World {
             } => {
                 self.witnessed
                     .deciders
-                    .entry(certificate.block)
+                    .entry(certificate.block_hash)
                     .or_default()
                     .push(node);
                 self.log(format_args!(
@@ -284,14 +284,17 @@ impl World {
         match &message.payload {
             Payload::Proposal { proposal, block } => {
                 if let Some(decoded) = Block::decode(block) {
-                    self.proposed.insert(proposal.proposal.block, decoded);
+                    self.proposed.insert(proposal.proposal.block_hash, decoded);
                 }
             }
             Payload::Vote(vote) if vote.vote.kind == VoteKind::Prevote => {
                 let chain = &self.nodes[node].disk.chain;
                 let current = vote.vote.height == chain.height().next()
                     && vote.vote.epoch == chain.set.epoch();
-                let block = vote.vote.block.and_then(|block| self.proposed.get(&block));
+                let block = vote
+                    .vote
+                    .block_hash
+                    .and_then(|block| self.proposed.get(&block));
                 if let Some(block) = block
                     && current
                     && vote.vote.validator == self.nodes[node].key.public()
@@ -315,9 +318,9 @@ impl World {
         let (LogEntry::Verdict(verdict), Some(running)) = (entry, &self.nodes[node].running) else {
             return Ok(());
         };
-        let known = running.executor.verdicts.get(&verdict.block);
+        let known = running.executor.verdicts.get(&verdict.block_hash);
         // Verdicts in the log of an earlier start are not repeated.
-        if known.is_some_and(|known| *known != verdict.valid)
+        if known.is_some_and(|known| *known != verdict.is_valid)
             || (known.is_none() && !running.restarted)
         {
             return Err(Violation {

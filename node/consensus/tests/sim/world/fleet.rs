@@ -70,7 +70,7 @@ impl World {
                         spawn_attempts: 1,
                         ..StoredManagedNode::new(node as u64 + 1, fleet.origin)
                     };
-                    let managed = &mut self.stores[0].stored.managed;
+                    let managed = &mut self.stores[0].stored.managed_nodes;
                     managed.insert(record.label.clone(), record);
                 }
             }
@@ -83,7 +83,7 @@ impl World {
         Some(Instance {
             node: label(node),
             spawn_attempt: hosted.generation,
-            info: RuntimeInfo::Process { pid: 1 },
+            runtime_info: RuntimeInfo::Process { pid: 1 },
             runtime_handle: boot.to_string(),
             public_rpc_url: None,
             machine: self.machine_of(node),
@@ -95,8 +95,8 @@ impl World {
         let runs = self.seems_up(node);
         Some(ListedInstance {
             instance: self.instance(node)?,
-            origin: hosted.origin,
-            ended: (!runs).then(|| hosted.exit.clone()),
+            created_by: hosted.origin,
+            exit: (!runs).then(|| hosted.exit.clone()),
         })
     }
 
@@ -114,7 +114,7 @@ impl World {
         if looked.is_none() {
             let runtime = RuntimeCapabilities {
                 starts_nodes: true,
-                makes_genesis_nodes: self.machine.is_unattended,
+                creates_genesis_nodes: self.machine.is_unattended,
             };
             self.input(which, false, |core, at| {
                 core.runtime().set_capabilities(at, runtime)
@@ -423,7 +423,7 @@ impl World {
         // A record in flight may take force at any moment.
         let stored = &self.stores[0].stored;
         let pending = stored
-            .epoch
+            .epoch_state
             .pending
             .and_then(|epoch| stored.epoch_records.get(&epoch));
         let pending = pending
@@ -454,7 +454,7 @@ impl World {
             let Some(found) = self.found(*node) else {
                 continue;
             };
-            changes.push(match found.ended.clone() {
+            changes.push(match found.exit.clone() {
                 None => RuntimeChange::Started(found),
                 Some(exit) => RuntimeChange::Ended {
                     node: label(*node),
@@ -616,7 +616,7 @@ impl World {
             // An instance that exited right after a person had started it still counts as stopped.
             let managed = self.registries[0].as_ref().and_then(|process| {
                 let managed = process.core.state().fleet.managed().get(&label(node))?;
-                managed.record.stopped
+                managed.record.deliberate_stop
             });
             if let Some(hosted) = self.machine.hosted.get_mut(&node) {
                 hosted.stopped_by_hand |= managed == Some(DeliberateStop::ByHand);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
     FrontierProofs, Hash, ProcessId,
-    registry_api::{ArchiveEnd, ArchiveProgress, FrontierRequest, FrontierResponse},
+    registry_api::{ArchiverReport, BackupArchiveEnd, FrontierRequest, FrontierResponse},
 };
 use axolotl_consensus::{Input, LogEntry, PendingFrontierProofs};
 use axolotl_registry_core::{
@@ -56,7 +56,9 @@ impl World {
             self.count("refused at its start");
             let starting = Some(ProcessId([0; 16]));
             let answer = self.ask_frontier(which, node, starting).unwrap_or_default();
-            let proofs = answer.proofs.with_highest(answer.certificate);
+            let proofs = answer
+                .frontier_proofs
+                .with_highest(answer.highest_certificate);
             (proofs, answer.order_not_to_vote.is_some())
         } else {
             let highest = state.highest_certificate().cloned().map(Box::new);
@@ -87,7 +89,7 @@ impl World {
         };
         let request = FrontierRequest {
             epoch: self.nodes[node].disk.chain.set.epoch(),
-            process,
+            starting_process_id: process,
         };
 
         let now = self.now;
@@ -105,8 +107,13 @@ impl World {
             return Ok(());
         };
 
-        self.show_proofs(node, answer.proofs.with_highest(answer.certificate))?;
-        if !answer.must_keep_holding_votes {
+        self.show_proofs(
+            node,
+            answer
+                .frontier_proofs
+                .with_highest(answer.highest_certificate),
+        )?;
+        if !answer.is_still_ordered_not_to_vote {
             self.release(node)?;
         }
         Ok(())
@@ -182,7 +189,7 @@ impl World {
         };
         let (frontier, epoch) = (archive.frontier(), stored.validators.epoch());
 
-        let end = ArchiveEnd {
+        let end = BackupArchiveEnd {
             timeline: stored.timeline(),
             certificate: archive
                 .held()
@@ -190,18 +197,18 @@ impl World {
                 .rfind(|one| one.epoch <= epoch)
                 .cloned(),
             frontier: Some(frontier),
-            validators: archive
+            frontier_validators: archive
                 .set
                 .members()
                 .iter()
                 .map(|member| member.public_key)
                 .collect(),
             frontier_certificate: archive.last_certificate(frontier.epoch).cloned(),
-            diverges_at_height: None,
+            differs_from_nodes_at_height: None,
         };
-        let progress = ArchiveProgress {
+        let progress = ArchiverReport {
             archive_end: Some(end),
-            ..ArchiveProgress::default()
+            ..ArchiverReport::default()
         };
         self.input(which, false, |core, at| {
             core.backups().report_archive_progress(at, progress)

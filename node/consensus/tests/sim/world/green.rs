@@ -1,6 +1,6 @@
 //! Compares a passing `status --check --strict` with what the run knows.
 
-use axolotl_common::registry_api::{CheckLevel, StatusResponse, ZoneLossEffect};
+use axolotl_common::registry_api::{StatusCheckStrictness, StatusResponse, ZoneLossEffect};
 
 use super::World;
 use crate::sim::{
@@ -37,10 +37,10 @@ impl World {
 
         let green = status.filter(|status| {
             !status
-                .conditions
+                .health_conditions
                 .iter()
                 .flatten()
-                .any(|one| one.fails(CheckLevel::Strict))
+                .any(|one| one.fails(StatusCheckStrictness::Strict))
         });
         let Some(fault) = green.and_then(|status| self.hidden_fault(&status)) else {
             self.green.wrong_since = None;
@@ -78,10 +78,10 @@ impl World {
             return Some("no running node has the first block".to_owned());
         }
         let mut tolerated = status
-            .readiness
+            .healing_readiness
             .loss_forecasts
             .iter()
-            .filter(|one| one.loss == ZoneLossEffect::Replacement);
+            .filter(|one| one.effect_of_loss == ZoneLossEffect::Replacement);
         let fatal =
             tolerated.find(|one| voting < chain.set.quorum() + one.assumed_lost_nodes.len())?;
         Some(format!(

@@ -104,7 +104,7 @@ impl World {
             RuntimeCommand::Remove { node, .. } => {
                 let doomed = self.setup.plan.replicated.then(|| node.clone());
                 self.late_calls.doomed.extend(doomed);
-                stored.managed[node].removing.is_some()
+                stored.managed_nodes[node].removal_reason.is_some()
             }
             RuntimeCommand::DestroyKey(node) => ordered(node) == Some(KeptStep::DestroyKey),
             RuntimeCommand::Erase(node) => ordered(node) == Some(KeptStep::Erase),
@@ -151,11 +151,11 @@ impl World {
             }
             StoreWrite::ManagedNodes(records) if self.setup.plan.replicated => {
                 let is_revived = |new: &&StoredManagedNode| {
-                    stored.managed.get(&new.label).is_some_and(|old| {
+                    stored.managed_nodes.get(&new.label).is_some_and(|old| {
                         // Compose containers have no generations: their late start is one by hand.
-                        old.origin == InstanceOrigin::Registry
-                            && old.stopped.is_some()
-                            && new.stopped.is_none()
+                        old.created_by == InstanceOrigin::Registry
+                            && old.deliberate_stop.is_some()
+                            && new.deliberate_stop.is_none()
                             && generation(new) < generation(old)
                     })
                 };
@@ -178,7 +178,7 @@ impl World {
     pub(super) fn check_double(&mut self, double: &Instance) -> Result<(), Violation> {
         let (node, stored) = (number(&double.node), &self.stores[0].stored);
         // What a person starts there later is no instance of an earlier generation.
-        let recorded = stored.managed.get(&double.node).and_then(generation);
+        let recorded = stored.managed_nodes.get(&double.node).and_then(generation);
         if let Some((hosted, recorded)) = self.machine.hosted.get_mut(&node).zip(recorded) {
             hosted.generation = hosted.generation.max(recorded);
         }

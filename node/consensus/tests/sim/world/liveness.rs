@@ -202,7 +202,7 @@ impl World {
         let status = self.input(which, false, |core, at| {
             core.monitoring().status(at, Vec::new(), Vec::new())
         })?;
-        match status.and_then(|status| status.readiness.halted?.advice) {
+        match status.and_then(|status| status.healing_readiness.chain_halt?.advice) {
             None => self.broken("reported", format!("no halt is reported at block {head}")),
             Some(advice) if self.now >= since.max(self.lasting.acted) + SELF_HEALING => {
                 self.follow(which, &advice)

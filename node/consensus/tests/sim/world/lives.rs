@@ -52,7 +52,7 @@ impl World {
             .map_or(&[][..], |running| &running.proofs.certificates);
         let StartupDecision {
             action: step,
-            amnesia,
+            log_losses: amnesia,
             ..
         } = StartupDecision::decide(&ledger::chain_ref(), &start, &disk, certified);
         if step == StartupAction::StartConsensus {

@@ -58,7 +58,7 @@ use axolotl_common::{
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
 use axolotl_consensus::{
-    AmnesiaAnswer, Input, SignedHeartbeat, TimerId, TimerKind, agent::AgentEffect,
+    AmnesiaCheckAnswer, Input, SignedHeartbeat, TimerId, TimerKind, agent::AgentEffect,
 };
 use axolotl_registry_core::instance::{RuntimeChange, RuntimeCommand};
 use bytes::Bytes;
@@ -194,7 +194,7 @@ enum Event {
     },
     VotesAnswered {
         to: usize,
-        testimony: AmnesiaAnswer,
+        testimony: AmnesiaCheckAnswer,
         seal: Option<SignedSealNote>,
     },
     /// A registry checks the world.
@@ -653,7 +653,7 @@ impl World {
                         None => running.validator.driver().highest_vote_of(&asker).copied(),
                     };
                     let peer = &self.nodes[to];
-                    let testimony = AmnesiaAnswer {
+                    let testimony = AmnesiaCheckAnswer {
                         from: peer.key.public(),
                         highest_vote: vote,
                         head_height: peer.disk.chain.height(),

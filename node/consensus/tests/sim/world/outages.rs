@@ -51,7 +51,7 @@ impl World {
                 } else {
                     self.count("restore");
                     // The backup may want replacements that have come and gone since.
-                    let wanted = self.stores[0].stored.managed.keys().map(number);
+                    let wanted = self.stores[0].stored.managed_nodes.keys().map(number);
                     self.machine.reasons += wanted
                         .filter(|node| self.machine.removed.contains(node))
                         .count();
@@ -75,14 +75,14 @@ impl World {
         if is_proper && let Some((start, _)) = stored.registry_starts.pop_last() {
             stored.ballot_state = stored.ballot_state.without_start(start);
         }
-        stored.ballot_state.provenance = StoreProvenance::Restored;
+        stored.ballot_state.store_provenance = StoreProvenance::Restored;
         backup.copied = true;
         self.stores[1] = backup;
     }
 
     /// Whether enough of the backup's validators are left to prove the later epochs. An older one needs `adopt --records`.
     fn can_learn(&self) -> bool {
-        let since = self.stores[1].stored.epoch.in_force;
+        let since = self.stores[1].stored.epoch_state.in_force;
         let mut sets = self
             .nodes
             .iter()
@@ -146,7 +146,7 @@ impl World {
         let is_added = |record: &StoredManagedNode| record.spawn_attempts == 0;
         let is_reused = |record: &StoredManagedNode| {
             is_added(record)
-                && record.removing.is_none()
+                && record.removal_reason.is_none()
                 && self.machine.removed.contains(&number(&record.label))
         };
         match write {
@@ -165,7 +165,7 @@ impl World {
                 self.broken("refusals", "a node is added that cannot start".into())
             }
             StoreWrite::BallotState(ledger)
-                if self.machine.awaits_take_over && ledger.intent.is_some() =>
+                if self.machine.awaits_take_over && ledger.current_attempt.is_some() =>
             {
                 self.broken("restored", "a ballot is opened before a take-over".into())
             }

@@ -40,7 +40,10 @@ pub(super) fn endorsement(node: usize, owner: usize) -> Endorsement {
 
 fn seat(owner: usize, tenure: SeatEntitlement) -> OwnedSeat {
     let owner = name(owner);
-    OwnedSeat { owner, tenure }
+    OwnedSeat {
+        owner,
+        entitlement: tenure,
+    }
 }
 
 fn owned_genesis(origin: Origin, n: usize, model: Option<FaultModel>) -> EpochRecord {
@@ -120,7 +123,7 @@ impl World {
             .into_iter()
             .map(|(node, owner)| (key(node).public(), endorsement(node, owner)));
         for store in &mut self.stores {
-            store.stored.genesis.as_mut().unwrap().record =
+            store.stored.genesis.as_mut().unwrap().genesis_epoch_record =
                 record.clone().sign(&chain_ref(), &authority());
             store.stored.endorsements.endorsed = endorsements.clone().collect();
         }

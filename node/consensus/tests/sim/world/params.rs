@@ -36,8 +36,8 @@ impl World {
         let chains = self.nodes.iter().map(|node| &node.disk.chain);
         let chain = chains.max_by_key(|chain| chain.height())?;
         let request = Box::new(ParamsRequest {
-            values,
-            height: None,
+            new_values: values,
+            activation_height: None,
         });
         Some(EpochRecord {
             number: Epoch(chain.set.epoch().0 + 1),
@@ -56,7 +56,7 @@ impl World {
         let record = |gas_limit| {
             self.params_record(ParamsUpdate {
                 gas_limit: (what != ShortSigned::Adoption).then_some(gas_limit),
-                short_signatures: what == ShortSigned::Adoption,
+                enables_short_form_signing: what == ShortSigned::Adoption,
                 ..ParamsUpdate::default()
             })
         };
@@ -113,7 +113,7 @@ impl World {
             return Ok(());
         }
         self.count("parameters changed");
-        if request.values.gas_limit == Some(GAS_LIMITS.1) {
+        if request.new_values.gas_limit == Some(GAS_LIMITS.1) {
             return self.broken("approval", "an altered record is final".to_owned());
         }
         if signed.form(&chain_ref(), &authority().public()) == Some(SignatureForm::Short)
@@ -125,7 +125,7 @@ impl World {
             );
         }
         let holders = signed.approvals.len();
-        match request.values.block_reward.is_some() && holders < 2 {
+        match request.new_values.block_reward.is_some() && holders < 2 {
             true => self.broken(
                 "approval",
                 format!("a reward with {holders} approvals is final"),

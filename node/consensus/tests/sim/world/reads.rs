@@ -11,7 +11,7 @@ const DISK: u64 = 1 << 40;
 impl World {
     /// Notes that the registry starts a node as an observer: the load is the reason.
     pub(super) fn note_observer(&mut self, spec: &SpawnSpec) {
-        if spec.observer && self.machine.observers.insert(number(&spec.node)) {
+        if spec.is_observer && self.machine.observers.insert(number(&spec.node)) {
             self.machine.reasons += 1;
             self.count("observer added");
         }
@@ -49,13 +49,13 @@ impl World {
             disk_free_bytes: if is_crowded { DISK / 4 } else { DISK },
             disk_total_bytes: DISK,
             disk_id: 0,
-            data_bytes: if is_crowded { DISK / 2 } else { 0 },
+            data_directory_bytes: if is_crowded { DISK / 2 } else { 0 },
             read_load: (share > 0).then_some(ReadLoad {
-                per_second: share,
+                calls_per_second: share,
                 p50_ms: 1,
                 p99_ms: 1,
             }),
-            finality: None,
+            finality_latency: None,
         })
     }
 

@@ -14,7 +14,7 @@ use axolotl_common::{
     registry_api::{Directive, EventKind, RecoverRequest},
 };
 use axolotl_registry_core::{
-    Core, Effect, InputOutcome, Moment, plan::SeatChange, stored::StoreWrite,
+    ClockReadings, Core, Effect, InputOutcome, plan::SeatChange, stored::StoreWrite,
 };
 use rand::Rng;
 
@@ -65,7 +65,7 @@ impl World {
         settings.rules.uses_leadership_lease = self.setup.plan.leased;
         settings.rules.backups.is_continuous = self.now < self.witnessed.archiver_starts_at;
         let stored = self.stores[store].stored.clone();
-        let at = Moment {
+        let at = ClockReadings {
             now: Duration::ZERO,
             wall_ms: self.now / 1_000,
         };
@@ -107,13 +107,13 @@ impl World {
         &mut self,
         which: Reply,
         is_recovery: bool,
-        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
     ) -> Result<Option<T>, Violation> {
         let now = self.now;
         let Some(process) = self.process(which) else {
             return Ok(None);
         };
-        let at = Moment {
+        let at = ClockReadings {
             now: Duration::from_micros(now - process.started),
             wall_ms: now / 1_000,
         };
@@ -190,7 +190,9 @@ impl World {
         }
         if let (StoreWrite::Record { signed, .. }, Some(process)) = (write, self.process(which)) {
             let ledger = &process.core.recovery().durable().ballot_state;
-            if signed.record.kind == RecordKind::Planned && ledger.abandoned_seal_epoch.is_some() {
+            if signed.record.kind == RecordKind::Planned
+                && ledger.seal_epoch_of_abandoned_attempt.is_some()
+            {
                 self.count("given up and healed");
             }
         }
@@ -238,7 +240,7 @@ impl World {
                     .ownership
                     .iter()
                     .flat_map(|owned| &owned.seats);
-                if seats.any(|seat| seat.tenure == SeatEntitlement::Vacant) {
+                if seats.any(|seat| seat.entitlement == SeatEntitlement::Vacant) {
                     self.count("seat left vacant");
                 }
                 self.check_record(which.slot, &signed.record)
@@ -383,7 +385,7 @@ impl World {
     /// the end of a recovery starts nothing.
     pub(super) fn starts_something(&self, write: &StoreWrite) -> bool {
         match write {
-            StoreWrite::BallotState(ledger) => ledger.intent.is_some(),
+            StoreWrite::BallotState(ledger) => ledger.current_attempt.is_some(),
             StoreWrite::Record { signed, .. } => {
                 let number = signed.record.number;
                 let mut stores = self.stores.iter().map(|store| &store.stored);
@@ -428,7 +430,7 @@ impl World {
         self.invariants.signed(record)?;
         let forced = record.kind == RecordKind::Forced;
         let handover = record.handover.as_deref();
-        if handover.is_some_and(|handover| handover.is_base_adopted) {
+        if handover.is_some_and(|handover| handover.finalizes_locked_base_block) {
             self.count("adopted block in a record");
         }
         self.count(if forced {
@@ -551,7 +553,7 @@ impl World {
             life: process.life,
         };
         let request = RecoverRequest {
-            epoch: chain.validators.epoch(),
+            epoch_in_force: chain.validators.epoch(),
             accept_data_loss: !take_over,
             take_over,
             approvals: Vec::new(),

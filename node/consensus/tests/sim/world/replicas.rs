@@ -10,7 +10,7 @@ use axolotl_registry_core::{
     Effect, Now,
     instance::RuntimeCommand,
     kernel::failover::{
-        EtcdWriteGuard, ReplicaLeadershipPeriod, Revision, StorePosition, StoreWitness,
+        EtcdWriteGuard, ReplicaLeadershipPeriod, Revision, StorePosition, StoreRollbackWitness,
         WRITE_INTERVAL,
     },
     types::recovery_state::StoreProvenance,
@@ -90,7 +90,7 @@ struct Paused {
 
 #[derive(Default)]
 struct Replica {
-    witness: StoreWitness,
+    witness: StoreRollbackWitness,
     is_down: bool,
     active: Option<Active>,
     paused: Option<Paused>,
@@ -153,7 +153,7 @@ impl World {
         let found = StorePosition {
             etcd_cluster_id: 1,
             created_ms: keys.created_ms,
-            last_write: keys.last_write,
+            last_write_revision: keys.last_write,
             has_chain: true,
         };
         let witness = &mut self.replicas.all[replica].witness;
@@ -382,7 +382,7 @@ impl World {
             }
             ReplicaFault::Start(replica) => self.replicas.all[replica].is_down = false,
             ReplicaFault::LoseWitness(replica) => {
-                self.replicas.all[replica].witness = StoreWitness::default();
+                self.replicas.all[replica].witness = StoreRollbackWitness::default();
             }
             ReplicaFault::LoseQuorum(lasts) => self.replicas.quorum_from = self.now + lasts,
             ReplicaFault::Snapshot => {
@@ -400,7 +400,7 @@ impl World {
                 if let Some((start, _)) = stored.registry_starts.pop_last() {
                     stored.ballot_state = stored.ballot_state.without_start(start);
                 }
-                stored.ballot_state.provenance = StoreProvenance::Restored;
+                stored.ballot_state.store_provenance = StoreProvenance::Restored;
             }
             ReplicaFault::On(cue, faults) => self.late_calls.cues.push((cue, faults)),
         }

@@ -26,15 +26,17 @@ pub(super) struct Splitter {
 
 impl Splitter {
     pub(super) fn hear(&mut self, answer: &RecoveryAnswer) {
-        self.statements.extend(answer.statement.as_deref().cloned());
-        self.acknowledgements.extend(answer.acknowledgement.clone());
+        self.statements
+            .extend(answer.seal_statement.as_deref().cloned());
+        self.acknowledgements
+            .extend(answer.draft_acknowledgement.clone());
     }
 }
 
 impl World {
     fn split_ballot(&self) -> Ballot {
         Ballot {
-            start: self.nodes[0].disk.promises.accepted_start.unwrap(),
+            registry_start: self.nodes[0].disk.promises.accepted_registry_start.unwrap(),
             attempt: 1,
         }
     }
@@ -75,10 +77,11 @@ impl World {
             .enumerate()
             .filter(|(_, node)| *node >= n)
         {
-            ownership.seats[owner].tenure =
+            ownership.seats[owner].entitlement =
                 SeatEntitlement::Endorsed(endorsement(node, owner).signature);
         }
-        let ((base_height, base), adopted) = (finding.base(), finding.adopted_lock.is_some());
+        let ((base_height, base), adopted) =
+            (finding.base(), finding.lock_on_adopted_block.is_some());
         let draft = EpochRecord {
             kind: RecordKind::Recovery,
             base_height,
@@ -87,7 +90,7 @@ impl World {
                 ballot,
                 seal_statements: statements,
                 base_block_hash: base,
-                is_base_adopted: adopted,
+                finalizes_locked_base_block: adopted,
             })),
             ownership: Some(ownership),
             ..self.draft(0, 1 + side as u64, SIDES[side].map(member).into())
@@ -114,7 +117,7 @@ impl World {
             let mut acknowledgements = self.splitter.acknowledgements.clone();
             acknowledgements.retain(|one| one.verify(&chain_ref(), &draft.hash(&chain_ref())));
             let record = SignedRecord {
-                acknowledgements,
+                draft_acknowledgements: acknowledgements,
                 ..draft.sign(&chain_ref(), &authority())
             };
             for node in side {

@@ -110,7 +110,7 @@ impl World {
                 let chain = &self.nodes[node].disk.chain;
                 let good = Block::decode(&stored.bytes)
                     .is_some_and(|block| chain.check(&block).is_ok())
-                    && certificate.block == ledger::hash(&stored.bytes)
+                    && certificate.block_hash == ledger::hash(&stored.bytes)
                     && certificate.height == height
                     && certificate.verify(&ledger::chain_ref(), &chain.set).is_ok();
                 if good {

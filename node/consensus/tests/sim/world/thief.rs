@@ -69,9 +69,9 @@ impl World {
         match self.setup.guarded {
             false => SeatChangeRules {
                 authorities: authorities().clone(),
-                change_delay: Duration::ZERO,
+                unapproved_change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
-                newest_fork,
+                newest_supported_fork: newest_fork,
                 ..SeatChangeRules::default()
             },
             true => SeatChangeRules {
@@ -79,9 +79,9 @@ impl World {
                     offline_keys: Some(offline),
                     ..authorities().clone()
                 },
-                change_delay: self.params_delay().unwrap_or(CHANGE_DELAY),
+                unapproved_change_delay: self.params_delay().unwrap_or(CHANGE_DELAY),
                 genesis_fork: Fork::PRAGUE,
-                newest_fork,
+                newest_supported_fork: newest_fork,
                 ..SeatChangeRules::default()
             },
         }
@@ -95,8 +95,8 @@ impl World {
                 .then(|| Box::new(appoint(&appointee(), (1..self.setup.n).map(owner_key))));
         }
         let appointment = || Appointment {
-            generation: 1,
-            key: authority().public(),
+            authority_generation: 1,
+            authority_key: authority().public(),
             approvals: Vec::new(),
         };
         (self.setup.guarded && slot == SUCCESSOR).then(|| Box::new(appointment()))
@@ -118,7 +118,9 @@ impl World {
             record.appointment = None;
         }
         self.alter_draft(&mut order);
-        let generation = self.appointment(from.slot).map_or(0, |own| own.generation);
+        let generation = self
+            .appointment(from.slot)
+            .map_or(0, |own| own.authority_generation);
         let met = &mut self.nodes[node].disk.mandate.authority_generation;
         *met = generation.max(*met);
         (*met == generation).then_some(order)
@@ -186,7 +188,7 @@ impl World {
                     height,
                     round,
                     kind: VoteKind::Precommit,
-                    block: Some(block),
+                    block_hash: Some(block),
                     validator: key.public(),
                 };
                 (key.public(), key.sign(&vote.sign_bytes(&chain_ref())))
@@ -196,7 +198,7 @@ impl World {
                 epoch,
                 height,
                 round,
-                block,
+                block_hash: block,
                 signatures: signatures.into_iter().collect(),
             }
         };
@@ -230,7 +232,7 @@ impl World {
             ..self.draft(node, [1, 1 << 60][seed / 4 % 2], vec![member(node)])
         };
         let answer = RecoveryAnswer {
-            record: Some(Box::new(record.sign(&chain_ref(), &authority()))),
+            newer_epoch_record: Some(Box::new(record.sign(&chain_ref(), &authority()))),
             ..RecoveryAnswer::default()
         };
         let life = self.registries[0].as_ref().expect("it runs").life;
@@ -249,7 +251,7 @@ impl World {
 
     fn usurpation(&self, node: usize) -> Vec<Directive> {
         let disk = &self.nodes[node].disk;
-        let mut starts: Vec<_> = disk.promises.accepted_start.into_iter().collect();
+        let mut starts: Vec<_> = disk.promises.accepted_registry_start.into_iter().collect();
         let mut orders = Vec::new();
         for step in 1..=3 {
             let start = own_start(step * MAX_COUNTER_STEP);
@@ -261,7 +263,7 @@ impl World {
             orders.extend(
                 [MAX_EPOCH_STEP - 1, MAX_EPOCH_STEP].map(|ahead| Directive::Seal {
                     ballot: Ballot {
-                        start,
+                        registry_start: start,
                         attempt: MAX_COUNTER_STEP,
                     },
                     epoch: Epoch(disk.chain.set.epoch().0 + ahead),
@@ -453,7 +455,10 @@ impl World {
             return Vec::new();
         };
         let seal = |attempt| Directive::Seal {
-            ballot: Ballot { start, attempt },
+            ballot: Ballot {
+                registry_start: start,
+                attempt,
+            },
             epoch,
             is_data_loss_accepted: false,
         };
@@ -466,10 +471,13 @@ impl World {
             base_height,
             expiry_height: None,
             handover: Some(Box::new(EpochHandover {
-                ballot: Ballot { start, attempt: 1 },
+                ballot: Ballot {
+                    registry_start: start,
+                    attempt: 1,
+                },
                 seal_statements: Vec::new(),
                 base_block_hash: base,
-                is_base_adopted: false,
+                finalizes_locked_base_block: false,
             })),
             ownership: None,
         };
@@ -488,7 +496,7 @@ impl World {
         });
         let stage = Directive::Stage {
             ballot: Ballot {
-                start,
+                registry_start: start,
                 attempt: HIGH_ATTEMPT,
             },
             draft: Box::new(record(RecordKind::Recovery, head)),

@@ -36,7 +36,7 @@ impl Default for Turns {
 impl Turns {
     pub(crate) fn terms(&self, origin: Origin) -> LeaderTerms {
         LeaderTerms {
-            origin,
+            genesis_height: origin,
             term_blocks: self.term,
             min_term_blocks: self.min_term,
         }

@@ -120,7 +120,10 @@ impl World {
                 take_over: true,
             };
             let seal = Directive::Seal {
-                ballot: Ballot { start, attempt: 1 },
+                ballot: Ballot {
+                    registry_start: start,
+                    attempt: 1,
+                },
                 epoch: self.nodes[node].disk.chain.set.epoch(),
                 is_data_loss_accepted: false,
             };
@@ -131,8 +134,8 @@ impl World {
 
     /// Checks that a recovery begins without a probe only for validators that nothing will restart.
     pub(super) fn check_probe(&self, write: &StoreWrite) -> Result<(), Violation> {
-        let opens = matches!(write, StoreWrite::BallotState(ledger) if ledger.intent.is_some())
-            && self.stores[0].stored.ballot_state.intent.is_none();
+        let opens = matches!(write, StoreWrite::BallotState(ledger) if ledger.current_attempt.is_some())
+            && self.stores[0].stored.ballot_state.current_attempt.is_none();
         if !opens || !self.setup.fleet.is_some_and(|fleet| fleet.is_watched) {
             return Ok(());
         }
@@ -184,7 +187,7 @@ impl World {
             if upgrade.is_some_and(|phase| phase != UpgradePhase::Completed) {
                 self.broken("idle", format!("the upgrade is {upgrade:?}"))?;
             }
-            if !state.conduct.silences().is_empty() && self.net.voiceless.is_empty() {
+            if !state.validator_conduct.silences().is_empty() && self.net.voiceless.is_empty() {
                 self.broken(
                     "idle",
                     "a validator that can vote counts as not voting".into(),

@@ -4,7 +4,7 @@ use super::*;
 fn the_reported_wait_is_measured_from_the_first_pending_transaction_to_the_next_block() {
     let (meter, start) = (CommitMeter::default(), Instant::now());
     let at = |ms| start + Duration::from_millis(ms);
-    let wait = |ms| meter.take_report(at(ms)).longest_wait_ms;
+    let wait = |ms| meter.take_report(at(ms)).longest_wait_for_block_ms;
 
     meter.record_published_head(at(5_000), Height(1), 0);
     assert_eq!(wait(6_000), None, "an idle chain keeps nobody waiting");
@@ -24,5 +24,11 @@ fn the_reported_wait_is_measured_from_the_first_pending_transaction_to_the_next_
 
     meter.record_published_head(at(23_000), Height(5), 4);
     let report = meter.take_report(at(24_000));
-    assert_eq!((report.transactions, report.longest_wait_ms), (20, Some(0)));
+    assert_eq!(
+        (
+            report.committed_transactions,
+            report.longest_wait_for_block_ms
+        ),
+        (20, Some(0))
+    );
 }

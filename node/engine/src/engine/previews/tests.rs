@@ -3,7 +3,7 @@ use axolotl_common::{Hash, Round};
 use axolotl_consensus::Message;
 
 use super::*;
-use crate::engine::worker::CheckLimit;
+use crate::engine::worker::BlockCheckTimeLimit;
 
 const LEADER: PublicKey = PublicKey([1; 32]);
 
@@ -33,7 +33,7 @@ fn a_block_is_sent_ahead_of_its_proposal_only_if_it_changes_much_state_and_old_n
 
 #[test]
 fn a_block_sent_ahead_of_its_proposal_is_accepted_only_from_the_leader_and_once_per_height() {
-    let mut previews = PreviewScheduler::default();
+    let mut previews = BlockPreviewScheduler::default();
     for (from, number, is_admitted) in [
         (PublicKey([2; 32]), 5, false),
         (LEADER, 4, false),
@@ -60,12 +60,12 @@ fn early_execution_of_a_block_is_cancelled_if_the_proposal_differs_and_skipped_i
         round: Round(0),
         block: Hash([0; 32]),
         bytes: block(5, 21_000, body).encode().into(),
-        limit: CheckLimit {
+        limit: BlockCheckTimeLimit {
             control: Arc::default(),
             deadline: None,
         },
     };
-    let mut previews = PreviewScheduler::default();
+    let mut previews = BlockPreviewScheduler::default();
     let admitted = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
     let (_, _, control) = admitted.unwrap();
     previews.yield_to(&check(7));
@@ -73,7 +73,7 @@ fn early_execution_of_a_block_is_cancelled_if_the_proposal_differs_and_skipped_i
     previews.yield_to(&check(8));
     assert!(control.is_cancelled());
 
-    let mut previews = PreviewScheduler::default();
+    let mut previews = BlockPreviewScheduler::default();
     previews.yield_to(&check(7));
     let late = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
     assert!(late.is_none());

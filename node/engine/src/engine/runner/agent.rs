@@ -11,13 +11,13 @@ use axolotl_common::{
     Hash, PublicKey,
     crypto::random_bytes,
     membership::EpochRecord,
-    registry_api::{Directive, StagedDraft},
+    registry_api::{Directive, StagedRecoveryDraft},
 };
 use axolotl_consensus::{
-    Input, StatedHead,
+    Input, SealStatementHead,
     agent::{
         AgentEffect, AgentEvent, AgentInput, ConnectedPeer, DirectiveAnswer, DirectiveSuccess,
-        GossipJudgement, LocalView, ReplyTicket, Unfitness, highest_seals_in,
+        GossipJudgement, LocalView, ReplyTicket, UnfitToVoteReason, highest_seals_in,
     },
 };
 use axolotl_network::MessageToken;
@@ -67,12 +67,15 @@ impl EngineRunner {
             .validator
             .pending_changes(elapsed_since(self.started_at))
             .into_iter()
-            .map(|(signed, seat_fault)| PendingRecordStatus { signed, seat_fault })
+            .map(|(signed, seat_fault)| PendingRecordStatus {
+                signed_record: signed,
+                objection_to_voting: seat_fault,
+            })
             .collect();
 
         self.status.send_if_modified(|status| {
-            let should_notify = status.newest_pending_epoch != newest_pending_epoch;
-            status.newest_pending_epoch = newest_pending_epoch;
+            let should_notify = status.newest_pending_record_epoch != newest_pending_epoch;
+            status.newest_pending_record_epoch = newest_pending_epoch;
             status.pending_records = pending_records;
             should_notify
         });
@@ -104,7 +107,7 @@ impl EngineRunner {
             reply,
         } = introduction;
 
-        let stored_promises = self.promises.get();
+        let stored_promises = self.promises_to_registry.get();
         let outcome = self.validator.agent_config().promises_after_meeting(
             &self.local_view(),
             &starts,
@@ -116,14 +119,15 @@ impl EngineRunner {
         if let Ok(promises) = outcome
             && promises != stored_promises
         {
-            self.promises.persist(&self.data_dir, promises)?;
+            self.promises_to_registry
+                .persist(&self.data_dir, promises)?;
         }
 
         let answer = DirectiveAnswer {
             outcome: outcome
                 .map(|_| DirectiveSuccess::RegistryAccepted)
                 .map_err(Into::into),
-            recovery: None,
+            recovery_answer: None,
         };
         if reply.send(answer).is_err() {
             tracing::debug!("nobody waits for the result of a directive");
@@ -181,7 +185,7 @@ impl EngineRunner {
     fn local_view(&self) -> LocalView {
         let head = self.chain.head();
         let staged = self.chain.recovery().staged();
-        let mandate = *self.mandate.borrow();
+        let mandate = *self.last_obeyed_authority.borrow();
         let last_decided_at = self.status.borrow().last_decided_at;
 
         let peers = self.network.peers();
@@ -203,33 +207,33 @@ impl EngineRunner {
             .filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
 
         LocalView {
-            stored_promises: self.promises.get(),
-            mandate,
-            highest_generation_in_chain: head.authority_generation,
-            head: StatedHead {
+            stored_promises: self.promises_to_registry.get(),
+            last_obeyed_authority: mandate,
+            chain_authority_generation: head.authority_generation,
+            head: SealStatementHead {
                 height: head.height(),
                 hash: Hash(head.hash.0),
                 certificate: head.certificate.clone(),
-                governing_epoch: head.validators.epoch(),
+                epoch_of_next_block: head.validators.epoch(),
             },
             validators: Arc::clone(&head.validators),
             validator_sets: self.chain.validator_sets(),
             newest_recovery_record: self.chain.recovery().newest_record(),
-            staged_draft: staged.as_ref().map(|staged| StagedDraft {
+            staged_draft: staged.as_ref().map(|staged| StagedRecoveryDraft {
                 ballot: staged.ballot,
                 draft: Box::new(EpochRecord::clone(&staged.draft)),
             }),
             staged_adopted_block: staged
                 .and_then(|staged| Some(staged.adopted_block.clone()?.into())),
-            volume_unfitness: self.volume_unfitness.clone(),
+            volume_unfit_reason: self.volume_unfit_reason.clone(),
             is_data_lost: self.data_dir.has_vanished(),
             // On a read error, use the defaults. If the store is failing, other code ends the
             // process.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
-            has_fixed_administrators: self.chain.has_fixed_administrators(),
+            admins_forbid_replacement: self.chain.has_fixed_administrators(),
             connected_peers: connected_peers.collect(),
-            closed_connections: closed_connections.collect(),
+            time_since_close_by_peer: closed_connections.collect(),
             uptime: elapsed_since(self.started_at),
             time_since_last_decision: last_decided_at.map(|at| at.elapsed()),
         }
@@ -240,7 +244,8 @@ impl EngineRunner {
     pub(super) fn perform_agent_effect(&mut self, effect: AgentEffect) -> Result<(), EngineError> {
         match effect {
             AgentEffect::PersistPromises(promises) => {
-                self.promises.persist(&self.data_dir, promises)?;
+                self.promises_to_registry
+                    .persist(&self.data_dir, promises)?;
             }
 
             AgentEffect::AnswerDirective { ticket, answer } => {
@@ -317,7 +322,7 @@ impl EngineRunner {
         let detail = fatal_error.to_string();
         tracing::error!("{detail}");
 
-        self.volume_unfitness = Some(Unfitness::Conflict {
+        self.volume_unfit_reason = Some(UnfitToVoteReason::Conflict {
             detail: detail.clone(),
         });
         self.publish_round_status();

@@ -17,13 +17,13 @@ use crate::engine::{
     disk::persist_amnesia,
     elapsed_since,
     status_facts::encode_vote,
-    worker::{CheckLimit, WorkerJob},
+    worker::{BlockCheckTimeLimit, WorkerJob},
 };
 
 impl EngineRunner {
     /// Queues a job for the worker, and cancels any preview that would needlessly delay the job.
     pub(super) async fn submit_job(&mut self, job: WorkerJob) -> Result<(), EngineError> {
-        self.previews.yield_to(&job);
+        self.block_previews.yield_to(&job);
         self.worker_jobs
             .send(job)
             .await
@@ -41,7 +41,7 @@ impl EngineRunner {
                     has_appended = true;
                     self.append_to_log(&record)?;
                 }
-                Effect::Flush => self.log.sync()?,
+                Effect::Flush => self.consensus_log.sync()?,
                 Effect::Broadcast(message) => self.broadcast(&message),
                 Effect::Heartbeat(signed) => {
                     if let Err(error) = self.network.publish_heartbeat(signed.encode()) {
@@ -62,7 +62,7 @@ impl EngineRunner {
                 } => {
                     let record = record.as_deref().map(encode_record).map(Into::into);
                     let control = Arc::default();
-                    self.requested_build = Some(((height, round), Arc::clone(&control)));
+                    self.requested_block_build = Some(((height, round), Arc::clone(&control)));
                     self.submit_job(WorkerJob::Build {
                         height,
                         round,
@@ -76,7 +76,7 @@ impl EngineRunner {
                 }
                 Effect::CancelBuild { height, round } => {
                     let cancelled_build = self
-                        .requested_build
+                        .requested_block_build
                         .take_if(|(built_for, _)| *built_for == (height, round));
                     if let Some((_, control)) = cancelled_build {
                         control.cancel();
@@ -91,8 +91,8 @@ impl EngineRunner {
                     ..
                 } => {
                     let control = Arc::default();
-                    self.requested_check = Some((block, Arc::clone(&control)));
-                    let limit = CheckLimit {
+                    self.requested_block_check = Some((block, Arc::clone(&control)));
+                    let limit = BlockCheckTimeLimit {
                         control,
                         deadline: time_limit.map(|duration| Instant::now() + duration),
                     };
@@ -106,7 +106,7 @@ impl EngineRunner {
                     .await?;
                 }
                 Effect::LiftCheckLimit { block, .. } => {
-                    if let Some((checked_block, control)) = &self.requested_check
+                    if let Some((checked_block, control)) = &self.requested_block_check
                         && *checked_block == block
                     {
                         control.lift_limit();
@@ -114,7 +114,7 @@ impl EngineRunner {
                 }
                 Effect::CancelCheck { block, .. } => {
                     let cancelled_check = self
-                        .requested_check
+                        .requested_block_check
                         .take_if(|(checked_block, _)| *checked_block == block);
                     if let Some((_, control)) = cancelled_check {
                         control.cancel();
@@ -140,7 +140,7 @@ impl EngineRunner {
                 Effect::StartSync {
                     peers_height: height_seen,
                 } => {
-                    self.height_seen_ahead.send_modify(|highest_seen| {
+                    self.highest_peer_height_seen.send_modify(|highest_seen| {
                         *highest_seen = height_seen.max(*highest_seen);
                     });
                 }
@@ -201,8 +201,13 @@ impl EngineRunner {
         match record.entry {
             // The log prunes the records of old heights. A seal (this node's promise never to vote
             // in an epoch again) must outlive that pruning.
-            LogEntry::Seal => self.log.append_kept(record.epoch, record.height, &bytes)?,
-            _ => self.log.append(record.epoch, record.height, &bytes)?,
+            LogEntry::Seal => {
+                self.consensus_log
+                    .append_kept(record.epoch, record.height, &bytes)?;
+            }
+            _ => self
+                .consensus_log
+                .append(record.epoch, record.height, &bytes)?,
         }
         Ok(())
     }
@@ -271,7 +276,7 @@ impl EngineRunner {
         // unique. Votes are left unchanged: there are too many of them for every node to process a
         // separate copy from every relaying node.
         if matches!(message.payload, Payload::Proposal { .. }) {
-            message.copy_number = u64::from_le_bytes(random_bytes());
+            message.gossip_dedup_nonce = u64::from_le_bytes(random_bytes());
         }
 
         if let Err(error) = self.network.publish_consensus(message.encode()) {
@@ -349,6 +354,6 @@ impl EngineRunner {
 
     /// Changes the data for the status exchange under its lock, and discards the closure's result.
     pub(super) fn update_status_facts<T>(&self, update: impl FnOnce(&mut PeerStatusData) -> T) {
-        drop(update(&mut self.status_facts.lock()));
+        drop(update(&mut self.peer_status_data.lock()));
     }
 }

@@ -8,7 +8,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart},
     registry_api::Directive,
 };
-use axolotl_consensus::{Input, LogEntry, LogRecord, agent::Unfitness};
+use axolotl_consensus::{Input, LogEntry, LogRecord, agent::UnfitToVoteReason};
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 
 use self::bench::{Bench, ballot, key, other_start, start, testimony, wait};
@@ -51,10 +51,17 @@ async fn a_node_that_accepts_a_registry_before_consensus_starts_refuses_another_
             .unwrap();
         let answer = answer.await.unwrap();
         assert_eq!(answer.outcome.err().map(|why| why.code()), refusal);
-        assert_eq!(answer.recovery, None);
+        assert_eq!(answer.recovery_answer, None);
         bench = Box::pin(bench.restarted()).await;
     }
-    assert_eq!(bench.runner.promises.get().accepted_start, Some(start()));
+    assert_eq!(
+        bench
+            .runner
+            .promises_to_registry
+            .get()
+            .accepted_registry_start,
+        Some(start())
+    );
 }
 
 #[tokio::test]
@@ -64,7 +71,7 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
     assert_eq!(why, "other_start", "nobody was met");
     bench.obeyed(meet(&[start()])).await;
     let elsewhere = Ballot {
-        start: other_start(),
+        registry_start: other_start(),
         attempt: 9,
     };
     for order in [survey(elsewhere, OLD), seal(elsewhere, OLD)] {
@@ -105,7 +112,7 @@ async fn a_node_refuses_to_stop_voting_for_a_recovery_just_after_startup_or_a_de
     let survey_of =
         |answer: axolotl_common::registry_api::RecoveryAnswer| answer.seal_preview.unwrap();
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
-    assert_eq!(answer.veto.unwrap().code, "veto_settling");
+    assert_eq!(answer.seal_refusal_reason.unwrap().code, "veto_settling");
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "veto_settling");
     bench.settle();
@@ -127,14 +134,14 @@ async fn a_node_refuses_to_stop_voting_for_a_recovery_just_after_startup_or_a_de
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
     decided(&mut bench, None);
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
-    assert_eq!(answer.veto, None);
+    assert_eq!(answer.seal_refusal_reason, None);
     bench.obeyed(seal(ballot(1), OLD)).await;
     // Once the node has sealed, even a newly decided block does not make it refuse.
     decided(&mut bench, Some(std::time::Instant::now()));
     let answer = bench.obeyed(seal(ballot(2), OLD)).await;
-    assert_eq!(answer.statement.unwrap().statement.ballot, ballot(2));
+    assert_eq!(answer.seal_statement.unwrap().statement.ballot, ballot(2));
     let answer = survey_of(bench.obeyed(survey(ballot(2), OLD)).await);
-    assert_eq!(answer.veto, None);
+    assert_eq!(answer.seal_refusal_reason, None);
 }
 
 #[tokio::test]
@@ -142,16 +149,21 @@ async fn a_node_that_promised_to_stop_voting_in_an_epoch_keeps_the_promise_after
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     // If the node restarts after promising a ballot but before sealing, the epoch is not sealed.
-    let promised = bench.runner.promises.get().promise(&ballot(1)).unwrap();
+    let promised = bench
+        .runner
+        .promises_to_registry
+        .get()
+        .promise(&ballot(1))
+        .unwrap();
     bench
         .runner
-        .promises
+        .promises_to_registry
         .persist(&bench.runner.data_dir, promised)
         .unwrap();
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
     let answer = bench.obeyed(seal(ballot(1), OLD)).await;
-    let statement = answer.statement.unwrap();
+    let statement = answer.seal_statement.unwrap();
     let sets = bench.runner.chain.validator_sets();
     let chain = bench.runner.chain.spec().chain;
     assert_eq!(statement.check(&chain, &sets), Ok(()));
@@ -167,7 +179,11 @@ async fn a_node_that_promised_to_stop_voting_in_an_epoch_keeps_the_promise_after
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), Some(OLD));
     assert_eq!(bench.book().sealed_epoch, Some(OLD));
     assert_eq!(bench.runner.status.borrow().sealed_epoch, Some(OLD));
-    let again = bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
+    let again = bench
+        .obeyed(seal(ballot(1), OLD))
+        .await
+        .seal_statement
+        .unwrap();
     assert_eq!(again.statement, statement.statement);
     for peer in [2, 3] {
         let (from, vote) = (key(peer).public(), None);
@@ -190,7 +206,7 @@ async fn a_node_with_the_wrong_disk_or_a_damaged_or_rolled_back_log_refuses_to_j
     // The node's consensus log is damaged.
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
-    bench.runner.volume_unfitness = Some(Unfitness::DamagedLog);
+    bench.runner.volume_unfit_reason = Some(UnfitToVoteReason::DamagedLog);
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_damaged_log");
     // A peer shows the node a seal that the node signed, but that its own log lacks.
@@ -201,7 +217,7 @@ async fn a_node_with_the_wrong_disk_or_a_damaged_or_rolled_back_log_refuses_to_j
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_seal");
     assert!(bench.book().is_unfit, "and it says so");
-    assert!(bench.runner.status.borrow().unfitness.is_some());
+    assert!(bench.runner.status.borrow().unfit_reason.is_some());
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
 }
 
@@ -218,16 +234,16 @@ async fn a_node_that_sees_its_own_vote_missing_from_its_log_stops_voting_even_af
     bench
         .vote(&own, VoteKind::Prevote, Some(Hash([9; 32])))
         .await;
-    let unfit = bench.runner.status.borrow().unfitness.clone();
-    assert_eq!(unfit, Some(Unfitness::LostVote));
+    let unfit = bench.runner.status.borrow().unfit_reason.clone();
+    assert_eq!(unfit, Some(UnfitToVoteReason::LostVote));
     assert!(bench.book().is_unfit && !bench.runner.status.borrow().is_voting);
     bench.obeyed(meet(&[start()])).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_vote");
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(
-        bench.runner.status.borrow().unfitness,
-        Some(Unfitness::LostVote),
+        bench.runner.status.borrow().unfit_reason,
+        Some(UnfitToVoteReason::LostVote),
         "a restart forgets it"
     );
 }
@@ -236,7 +252,11 @@ async fn a_node_that_sees_its_own_vote_missing_from_its_log_stops_voting_even_af
 async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_the_same_height() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
-    let own = *bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
+    let own = *bench
+        .obeyed(seal(ballot(1), OLD))
+        .await
+        .seal_statement
+        .unwrap();
     let draft = bench.draft(ballot(1), &[own, bench.statement_of(2, ballot(1))], None);
     let stage = |ballot| Directive::Stage {
         ballot,
@@ -246,15 +266,15 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
     assert_eq!(bench.refused(stage(ballot(0))).await, "ballot_below");
     let answer = bench.obeyed(stage(ballot(2))).await;
     let chain = bench.runner.chain.spec().chain;
-    let acknowledgement = answer.acknowledgement.unwrap();
+    let acknowledgement = answer.draft_acknowledgement.unwrap();
     assert!(acknowledgement.verify(&chain, &draft.hash(&chain)));
     assert_eq!(acknowledgement.ballot, ballot(2));
-    assert_eq!(answer.staged.as_ref().unwrap().draft.as_ref(), &draft);
+    assert_eq!(answer.staged_draft.as_ref().unwrap().draft.as_ref(), &draft);
     assert_eq!(answer.promised_ballot, Some(ballot(2)));
     // The stored draft survives a restart, and tells the node which validators have sealed.
     bench = Box::pin(bench.restarted()).await;
     let answer = bench.obeyed(meet(&[start()])).await;
-    assert_eq!(answer.staged.unwrap().ballot, ballot(2));
+    assert_eq!(answer.staged_draft.unwrap().ballot, ballot(2));
     assert!(bench.book().seal_notes.contains_key(&key(2).public()));
     assert_eq!(bench.refused(stage(ballot(1))).await, "ballot_below");
     assert_eq!(
@@ -271,7 +291,7 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
         .await;
     assert_eq!(why, "record_signature");
     let mut poor = record.clone();
-    poor.acknowledgements.truncate(2);
+    poor.draft_acknowledgements.truncate(2);
     bench.refused(Directive::EpochRecord { record: poor }).await;
     assert_eq!(bench.runner.validator.driver().epoch(), Some(OLD));
 
@@ -291,7 +311,7 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
         "and is no hindrance"
     );
     assert!(
-        bench.runner.has_pending_work,
+        bench.runner.has_content_for_block,
         "the record must come into a block"
     );
     for peer in [2, 5] {
@@ -308,17 +328,17 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
     ] {
         let answer = bench.answer(old).await;
         assert_eq!(answer.outcome.unwrap_err().code(), "superseded");
-        let said = answer.recovery.unwrap();
-        assert_eq!(said.record.as_deref(), Some(&record));
-        assert!(said.statement.is_none() && said.seal_preview.is_none());
+        let said = answer.recovery_answer.unwrap();
+        assert_eq!(said.newer_epoch_record.as_deref(), Some(&record));
+        assert!(said.seal_statement.is_none() && said.seal_preview.is_none());
     }
     assert!(bench.book().seal_notes.contains_key(&bench.key.public()));
     // The new epoch is still in force after a restart.
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().epoch(), Some(Epoch(1)));
     let answer = bench.obeyed(meet(&[start()])).await;
-    assert_eq!(answer.record.as_deref(), Some(&record));
-    assert_eq!(answer.staged, None);
+    assert_eq!(answer.newer_epoch_record.as_deref(), Some(&record));
+    assert_eq!(answer.staged_draft, None);
 }
 
 #[tokio::test]
@@ -326,7 +346,11 @@ async fn a_recovery_finalises_a_locked_block_on_the_node_that_has_it_and_on_one_
     let mut bench = Bench::new().await;
     let hash = bench.lock().await;
     bench.obeyed(meet(&[start()])).await;
-    let own = *bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
+    let own = *bench
+        .obeyed(seal(ballot(1), OLD))
+        .await
+        .seal_statement
+        .unwrap();
     let lock = own.statement.lock.clone().unwrap();
     assert_eq!((lock.block(), lock.round()), (hash, Round(0)));
     let bytes = bench.runner.locked_block(hash).unwrap();
@@ -353,7 +377,7 @@ async fn a_recovery_finalises_a_locked_block_on_the_node_that_has_it_and_on_one_
     assert_eq!(why, "block_missing", "another block is none");
     bench.give_locked(bytes.clone());
     let answer = learner.obeyed(stage.clone()).await;
-    let theirs = answer.acknowledgement.unwrap();
+    let theirs = answer.draft_acknowledgement.unwrap();
     assert_eq!(theirs.member, learner.key.public());
     assert_eq!(
         learner.runner.locked_block(hash),
@@ -366,7 +390,7 @@ async fn a_recovery_finalises_a_locked_block_on_the_node_that_has_it_and_on_one_
         "it is in no chain yet"
     );
 
-    let mine = bench.obeyed(stage).await.acknowledgement.unwrap();
+    let mine = bench.obeyed(stage).await.draft_acknowledgement.unwrap();
     let chain = bench.runner.chain.spec().chain;
     assert!(mine.verify(&chain, &draft.hash(&chain)));
     let record = bench.sign(&draft, ballot(1), &[2, 5]);
@@ -397,7 +421,7 @@ async fn an_epoch_record_that_contradicts_the_chain_stops_the_engine_and_disable
     bench.decide().await;
     let ended = bench.ended(Directive::EpochRecord { record }).await;
     assert!(matches!(ended, EngineError::Conflict(_)), "{ended}");
-    assert!(bench.runner.status.borrow().unfitness.is_some());
+    assert!(bench.runner.status.borrow().unfit_reason.is_some());
     assert!(bench.book().is_unfit);
     let noted = bench
         .runner
@@ -518,12 +542,17 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
             entry,
         }
         .encode();
-        bench.runner.log.append(epoch, height, &record).unwrap();
+        bench
+            .runner
+            .consensus_log
+            .append(epoch, height, &record)
+            .unwrap();
     }
-    bench.runner.log.sync().unwrap();
+    bench.runner.consensus_log.sync().unwrap();
     let runner = &bench.runner;
     let previous =
-        super::PreviousRunState::read(&runner.data_dir, &runner.log, &runner.chain).unwrap();
+        super::PreviousRunState::read(&runner.data_dir, &runner.consensus_log, &runner.chain)
+            .unwrap();
     let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
     let (_done, mut answers) = tokio::sync::mpsc::channel(1);
     let shutdown = tokio_util::sync::CancellationToken::new();
@@ -533,7 +562,7 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
         () = std::future::ready(()) => {}
     }
     assert_eq!(
-        bench.runner.status.borrow().height_to_regain,
+        bench.runner.status.borrow().height_to_resync_before_voting,
         Some(Height(69))
     );
     shutdown.cancel();

@@ -32,9 +32,9 @@ pub(super) struct HeavyBlockBuilder {
     cpu_time_limit: Duration,
     /// The total CPU time of the unfinished attempts of each transaction above the gas cap. The
     /// attempts are added up because, on a busy machine, no single one might reach the limit.
-    cpu_time_used: BTreeMap<B256, Duration>,
+    cpu_time_by_transaction: BTreeMap<B256, Duration>,
     /// The transactions in the txpool that have been too slow for exactly one ordinary block.
-    too_slow_once: BTreeSet<B256>,
+    transactions_too_slow_once: BTreeSet<B256>,
 }
 
 impl Default for HeavyBlockBuilder {
@@ -42,8 +42,8 @@ impl Default for HeavyBlockBuilder {
         Self {
             timeout: HEAVY_TIMEOUT,
             cpu_time_limit: MAX_TRANSACTION_TIME,
-            cpu_time_used: BTreeMap::new(),
-            too_slow_once: BTreeSet::new(),
+            cpu_time_by_transaction: BTreeMap::new(),
+            transactions_too_slow_once: BTreeSet::new(),
         }
     }
 }
@@ -53,14 +53,15 @@ impl HeavyBlockBuilder {
     /// the second time. A single miss may be due to a stall of the machine, and a transaction that
     /// is wrongly marked could wait long in the queue of heavy ones.
     pub(super) fn note_too_slow(&mut self, txpool: &TxPool, hashes: Vec<B256>) {
-        self.too_slow_once.retain(|hash| txpool.contains(hash));
+        self.transactions_too_slow_once
+            .retain(|hash| txpool.contains(hash));
 
         for hash in hashes {
-            let has_missed_before = self.too_slow_once.remove(&hash);
+            let has_missed_before = self.transactions_too_slow_once.remove(&hash);
             if has_missed_before {
                 txpool.mark_heavy(&hash);
             } else {
-                self.too_slow_once.insert(hash);
+                self.transactions_too_slow_once.insert(hash);
             }
         }
     }
@@ -81,7 +82,7 @@ impl HeavyBlockBuilder {
             control,
             deadline: Instant::now() + self.timeout,
             cpu_budget: CpuBudget::new(self.cpu_time_limit),
-            fits_gas_cap: tx.gas_limit() <= TRANSACTION_GAS_CAP,
+            is_within_transaction_gas_cap: tx.gas_limit() <= TRANSACTION_GAS_CAP,
         };
         let mut source = SingleTxSource {
             tx: Some(tx),
@@ -118,10 +119,15 @@ impl HeavyBlockBuilder {
         let mut cpu_time_used = self
             .cpu_time_limit
             .saturating_sub(limit.cpu_budget.remaining());
-        if !limit.fits_gas_cap {
-            self.cpu_time_used.retain(|hash, _| txpool.contains(hash));
-            cpu_time_used += self.cpu_time_used.get(&hash).copied().unwrap_or_default();
-            self.cpu_time_used.insert(hash, cpu_time_used);
+        if !limit.is_within_transaction_gas_cap {
+            self.cpu_time_by_transaction
+                .retain(|hash, _| txpool.contains(hash));
+            cpu_time_used += self
+                .cpu_time_by_transaction
+                .get(&hash)
+                .copied()
+                .unwrap_or_default();
+            self.cpu_time_by_transaction.insert(hash, cpu_time_used);
         }
 
         // If the round is still running, neither its deadline nor a cancellation interrupted the
@@ -145,7 +151,7 @@ struct HeavyTransactionTimeLimit<'a> {
     cpu_budget: CpuBudget,
     /// Whether the transaction's gas limit is within the cap. Gas then bounds its work, so a slow
     /// CPU may use the whole timeout for it.
-    fits_gas_cap: bool,
+    is_within_transaction_gas_cap: bool,
 }
 
 impl HeavyTransactionTimeLimit<'_> {
@@ -158,7 +164,7 @@ impl TimeLimit for HeavyTransactionTimeLimit<'_> {
     fn left(&self) -> Option<Duration> {
         Some(if self.is_round_over() {
             Duration::ZERO
-        } else if self.fits_gas_cap {
+        } else if self.is_within_transaction_gas_cap {
             Duration::MAX
         } else {
             self.cpu_budget.remaining()

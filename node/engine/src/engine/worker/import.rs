@@ -140,8 +140,9 @@ impl BlockWorker {
         // A restart record replaces the validators. If it needs only the signature of the authority
         // (the key that signs validator sets), a thief of that key could take over the chain. So
         // refuse such a record once this process has seen the validators decide a block.
-        let abandons_live_chain =
-            |record| self.has_decided_by_votes && self.is_restart_by_authority_alone(record);
+        let abandons_live_chain = |record| {
+            self.has_committed_block_by_votes && self.is_restart_by_authority_alone(record)
+        };
         if height == self.next_height() && sync_block.records.iter().any(abandons_live_chain) {
             let why = InvalidRecord::from(ChainRestartFault::ChainHasContinued).into();
             return Ok(Err(ImportRejection::Record { height, cause: why }.into()));

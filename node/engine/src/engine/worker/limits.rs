@@ -38,7 +38,7 @@ const MAX_QUICK_TRANSACTION_GAS: u64 = 300_000;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct JobControl {
     cancelled: AtomicBool,
-    is_limit_lifted: AtomicBool,
+    is_time_limit_lifted: AtomicBool,
 }
 
 impl JobControl {
@@ -49,7 +49,7 @@ impl JobControl {
 
     /// Removes the time limit, so that the block is executed to its end.
     pub(in crate::engine) fn lift_limit(&self) {
-        self.is_limit_lifted.store(true, Ordering::Relaxed);
+        self.is_time_limit_lifted.store(true, Ordering::Relaxed);
     }
 
     pub(in crate::engine) fn is_cancelled(&self) -> bool {
@@ -59,20 +59,20 @@ impl JobControl {
 
 /// The time limit of a check. A check without a deadline can still be cancelled.
 #[derive(Clone, Debug)]
-pub(in crate::engine) struct CheckLimit {
+pub(in crate::engine) struct BlockCheckTimeLimit {
     pub(in crate::engine) control: Arc<JobControl>,
     /// `None` if a quorum supported the block when the check was requested.
     pub(in crate::engine) deadline: Option<Instant>,
 }
 
-impl CheckLimit {
+impl BlockCheckTimeLimit {
     /// Returns whether the deadline applies, which is the case until a quorum supports the block.
     pub(super) fn is_limited(&self) -> bool {
-        self.deadline.is_some() && !self.control.is_limit_lifted.load(Ordering::Relaxed)
+        self.deadline.is_some() && !self.control.is_time_limit_lifted.load(Ordering::Relaxed)
     }
 }
 
-impl TimeLimit for CheckLimit {
+impl TimeLimit for BlockCheckTimeLimit {
     fn left(&self) -> Option<Duration> {
         if self.control.is_cancelled() {
             return Some(Duration::ZERO);
@@ -102,7 +102,7 @@ pub(super) struct BuildTimeLimits<'a> {
     /// When the current transaction is interrupted. It is `None` before the first transaction,
     /// because the mandatory parts of a block have no time limit.
     transaction_deadline: Cell<Option<Instant>>,
-    root_cost: StateRootTimePerKey,
+    state_root_time_per_key: StateRootTimePerKey,
     /// The number of accounts and storage slots that the block changes so far.
     changed_state_keys: Cell<u32>,
     /// When the last transaction ended. After the final one, the computation of the roots starts.
@@ -120,7 +120,7 @@ impl<'a> BuildTimeLimits<'a> {
             control,
             block_deadline: Cell::new(now + budget),
             transaction_deadline: Cell::new(None),
-            root_cost,
+            state_root_time_per_key: root_cost,
             changed_state_keys: Cell::new(0),
             last_transaction_ended_at: Cell::new(now),
         }
@@ -134,7 +134,7 @@ impl<'a> BuildTimeLimits<'a> {
     /// Returns the estimated cost of roots, updated with this block's. Call this right after the
     /// build.
     pub(super) fn measured_root_cost(&self) -> StateRootTimePerKey {
-        let mut cost = self.root_cost;
+        let mut cost = self.state_root_time_per_key;
         cost.record(self.changed_state_keys.get(), self.roots_time());
         cost
     }
@@ -157,7 +157,7 @@ impl TimeLimit for BuildTimeLimits<'_> {
 
     fn reserve(&self, key_count: u32) {
         let deadline = self.block_deadline.get();
-        let reserved_time = self.root_cost.time_for(key_count);
+        let reserved_time = self.state_root_time_per_key.time_for(key_count);
         self.block_deadline
             .set(deadline.checked_sub(reserved_time).unwrap_or(deadline));
 
@@ -171,19 +171,19 @@ impl TimeLimit for BuildTimeLimits<'_> {
 /// records those that do not finish in their slice.
 pub(super) struct BudgetedTxSource<'a> {
     candidates: BestTransactions,
-    limit: &'a BuildTimeLimits<'a>,
+    time_limits: &'a BuildTimeLimits<'a>,
     /// Called when the block has all its transactions, with the preview and the number of trie keys
     /// that the block changes.
     on_block_closed: &'a dyn Fn(&Block, usize),
-    budget: Duration,
+    block_time_budget: Duration,
     /// Whether the budget is large enough for fair attempts. See [`FAIR_BUDGET_DIVISOR`].
-    is_budget_fair: bool,
+    is_budget_enough_to_judge_heavy: bool,
     /// When the current transaction started.
     transaction_started_at: Instant,
     /// The time that the current transaction was given.
     transaction_time_slice: Duration,
     /// The total time spent on interrupted transactions.
-    interrupted_time: Duration,
+    time_spent_on_interrupted_txs: Duration,
     /// The interrupted transactions that had a fair attempt.
     pub(super) too_slow_transactions: Vec<B256>,
 }
@@ -200,19 +200,19 @@ impl<'a> BudgetedTxSource<'a> {
         let now = Instant::now();
         Self {
             candidates,
-            limit,
+            time_limits: limit,
             on_block_closed,
-            budget,
-            is_budget_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
+            block_time_budget: budget,
+            is_budget_enough_to_judge_heavy: budget >= max_budget / FAIR_BUDGET_DIVISOR,
             transaction_started_at: now,
             transaction_time_slice: Duration::ZERO,
-            interrupted_time: Duration::ZERO,
+            time_spent_on_interrupted_txs: Duration::ZERO,
             too_slow_transactions: Vec::new(),
         }
     }
 
     fn full_slice(&self) -> Duration {
-        self.budget / SLICE_DIVISOR
+        self.block_time_budget / SLICE_DIVISOR
     }
 }
 
@@ -220,13 +220,13 @@ impl TxSource for BudgetedTxSource<'_> {
     fn next(&mut self) -> Option<Tx> {
         loop {
             let now = Instant::now();
-            self.limit.last_transaction_ended_at.set(now);
+            self.time_limits.last_transaction_ended_at.set(now);
             let time_left = self
-                .limit
+                .time_limits
                 .block_deadline
                 .get()
                 .saturating_duration_since(now);
-            if time_left.is_zero() || self.limit.control.is_cancelled() {
+            if time_left.is_zero() || self.time_limits.control.is_cancelled() {
                 return None;
             }
 
@@ -236,14 +236,14 @@ impl TxSource for BudgetedTxSource<'_> {
             // Once transactions that timed out have wasted half of the block's time budget, take
             // only those with a low gas limit. Otherwise a few slow ones could leave every block
             // empty.
-            let has_wasted_full_slice = self.interrupted_time >= self.full_slice();
+            let has_wasted_full_slice = self.time_spent_on_interrupted_txs >= self.full_slice();
             if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
                 self.candidates.skip_sender(&tx, &SkipReason::Time);
                 continue;
             }
 
             self.transaction_time_slice = time_left.min(self.full_slice());
-            self.limit
+            self.time_limits
                 .transaction_deadline
                 .set(Some(now + self.transaction_time_slice));
             return Some(tx);
@@ -261,22 +261,23 @@ impl TxSource for BudgetedTxSource<'_> {
     fn closed(&mut self, preview: &Block) {
         // Estimate the work of computing the block's roots, in trie keys: the changed accounts and
         // storage slots, plus one key per transaction for the transaction and receipt tries.
-        let key_count = self.limit.changed_state_keys.get() as usize + preview.transactions.len();
+        let key_count =
+            self.time_limits.changed_state_keys.get() as usize + preview.transactions.len();
         (self.on_block_closed)(preview, key_count);
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.interrupted_time += self.transaction_started_at.elapsed();
+        self.time_spent_on_interrupted_txs += self.transaction_started_at.elapsed();
         self.candidates.interrupted(tx);
-        if self.limit.control.is_cancelled() {
+        if self.time_limits.control.is_cancelled() {
             return;
         }
 
         // Count the transaction as too slow only if it was given enough time, which is not so if
         // the block's time budget was small or nearly used up. Compare the time given, not the time
         // used: the EVM does not even start a precompile that cannot finish in time.
-        let had_fair_attempt =
-            self.is_budget_fair && self.transaction_time_slice >= self.full_slice();
+        let had_fair_attempt = self.is_budget_enough_to_judge_heavy
+            && self.transaction_time_slice >= self.full_slice();
         if had_fair_attempt {
             self.too_slow_transactions.push(tx.hash());
         }

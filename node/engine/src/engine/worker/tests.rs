@@ -50,7 +50,7 @@ fn certify(chain: &Chain, key: &KeyPair, height: Height, block: Hash) -> CommitC
         epoch,
         height,
         round,
-        block,
+        block_hash: block,
         signatures,
     }
 }
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn check(&mut self, height: Height, block: Hash, bytes: &[u8]) -> Result<(), EngineError> {
-        let limit = CheckLimit {
+        let limit = BlockCheckTimeLimit {
             control: Arc::default(),
             deadline: Some(Instant::now() + Duration::from_secs(60)),
         };
@@ -159,7 +159,7 @@ fn blocks_from_sync_are_applied_up_to_the_first_invalid_one() {
             certificate(block).signatures[0].1 = Signature([7; 64]);
         }),
         ("signed by a stranger", |block, chain, stranger| {
-            let (height, hash) = (block.height(), certificate(block).block);
+            let (height, hash) = (block.height(), certificate(block).block_hash);
             block.proof = certify(chain, stranger, height, hash).into();
         }),
         ("another block's certificate", |block, chain, _| {
@@ -170,7 +170,7 @@ fn blocks_from_sync_are_applied_up_to_the_first_invalid_one() {
             block.block = vec![0xc0; 40].into();
         }),
         ("a gap", |block, chain, _| {
-            let hash = certificate(block).block;
+            let hash = certificate(block).block_hash;
             block.proof = certify(chain, &validator(), Height(9), hash).into();
         }),
     ];
@@ -201,7 +201,7 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
     let same = world.worker.commit(decided.clone(), &again.block);
     assert!(same.is_ok(), "the block is there already");
     let other = CommitCertificate {
-        block: Hash([4; 32]),
+        block_hash: Hash([4; 32]),
         ..decided
     };
     assert!(
@@ -254,7 +254,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     }
     // Once a quorum supports the block (no deadline), its timestamp is not checked.
     assert!(world.answers.try_recv().is_err(), "one answer");
-    let unlimited = CheckLimit {
+    let unlimited = BlockCheckTimeLimit {
         control: Arc::default(),
         deadline: None,
     };
@@ -334,7 +334,7 @@ impl World {
         let mut header = peek_header(&self.blocks[index].block).unwrap();
         header.state_root = B256::ZERO;
         let height = Height(header.number);
-        let limit = CheckLimit {
+        let limit = BlockCheckTimeLimit {
             control: Arc::default(),
             deadline: Some(Instant::now() + Duration::from_secs(60)),
         };
@@ -414,7 +414,7 @@ fn a_block_whose_receipts_are_too_large_to_store_gets_no_prevote_unless_a_quorum
             effective_gas_price: 0,
             failure: None,
         }];
-        let limit = CheckLimit {
+        let limit = BlockCheckTimeLimit {
             control: Arc::default(),
             deadline,
         };

@@ -41,7 +41,7 @@ fn block(height: u64, good: bool, bytes: usize) -> SyncBlock {
             epoch: Epoch(0),
             height: Height(height),
             round: Round(0),
-            block: Hash([0; 32]),
+            block_hash: Hash([0; 32]),
             signatures: Vec::new(),
         }),
     }
@@ -395,7 +395,7 @@ impl World {
         }
         let end = self
             .state
-            .ranges
+            .ranges_by_first_height
             .values()
             .map(|range| range.last_height)
             .max();
@@ -567,7 +567,7 @@ fn copied(tip: Option<u64>, failed: &[PublicKey]) -> SyncInput {
     SyncInput::StateSyncEnded(StateSyncOutcome {
         new_tip: tip.map(Height),
         failed_peers: failed.to_vec(),
-        lowered_speed: None,
+        lowered_min_speed: None,
     })
 }
 

@@ -58,7 +58,7 @@ fn block(height: u64, tag: u8, bytes: usize) -> SyncBlock {
             epoch,
             height: Height(height),
             round,
-            block: hash,
+            block_hash: hash,
             signatures,
         }),
     }
@@ -93,7 +93,7 @@ impl BlockApplier for Store {
                 continue;
             }
             let fits = certificate.height == tip.next()
-                && certificate.block == Hash::sha256(&block.block)
+                && certificate.block_hash == Hash::sha256(&block.block)
                 && block.block[..8] == certificate.height.0.to_le_bytes();
             let proof = certificate.verify(&chain(), &self.validators);
             if !fits || proof.is_err() {

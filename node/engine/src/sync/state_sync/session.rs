@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{EpochPrecheck, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncFault};
+use axolotl_chain::{EpochWalkDryRun, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncFault};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::ChainSpec;
 use axolotl_network::{
@@ -174,7 +174,7 @@ impl StateSyncSession {
             proof: fetched.proof,
         };
 
-        let mut survey = EpochPrecheck::new(Arc::clone(spec));
+        let mut survey = EpochWalkDryRun::new(Arc::clone(spec));
         let verify_task = tokio::task::spawn_blocking(move || survey.follow(&first_block));
         verify_task
             .await?

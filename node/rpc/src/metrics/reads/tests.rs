@@ -13,7 +13,7 @@ fn reads_are_counted_until_they_are_taken() {
     }
     let load = reads.clone().take(5 * second).unwrap();
     let expected = ReadLoad {
-        per_second: 20,
+        calls_per_second: 20,
         p50_ms: 51,
         p99_ms: 100,
     };
@@ -28,6 +28,6 @@ fn the_newest_times_count() {
         reads.add("eth_call", Duration::from_millis(call));
     }
     let load = reads.take(Duration::from_secs(1)).unwrap();
-    assert_eq!(load.per_second, 3 * MAX_TIMES as u32);
+    assert_eq!(load.calls_per_second, 3 * MAX_TIMES as u32);
     assert!(load.p50_ms > 2 * MAX_TIMES as u32, "{load:?}");
 }

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     ChainRef, EquivocationEvidence, Hash, Round, VoteKind,
-    registry_api::{CatchUpProgress, Notice, RecoveryPhase, SILENT_AFTER, SymptomCode},
+    registry_api::{CatchUpProgress, Notice, RecoveryPhase, SILENT_AFTER, VotingFaultCode},
     votes::{SignedVote, Vote},
 };
 
@@ -15,13 +15,13 @@ use crate::{
         types::{KeptData, KeptFor, KeptStep, Release},
     },
     kernel::{
-        membership::conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
+        membership::conduct::{LastUnheardValidatorReplacement, SWAP_INTERVAL},
         observe::snapshot,
         planner::{lost_votes::LOST_VOTES_TIMEOUT, observed::ValidatorCondition},
     },
     types::{
         effect::Effect,
-        node::{DepartureKind, UndeliveredVotesSwap},
+        node::{DepartureKind, UnheardValidatorReplacement},
         plan::{PlanWaitReason, RecoveryProgress, SeatChange},
         reason::NodeStateReason,
         stored::StoreWrite,
@@ -41,27 +41,30 @@ fn all_report(state: &mut Cluster, now: Now) {
     review(state, now);
 }
 
-fn last_swap(replaced: u8, successor: u8, until: Now) -> LastUndeliveredVotesSwap {
-    let swap = UndeliveredVotesSwap {
+fn last_swap(replaced: u8, successor: u8, until: Now) -> LastUnheardValidatorReplacement {
+    let swap = UnheardValidatorReplacement {
         replaced: key(replaced).public(),
         replaced_node_incarnation: 0,
         successor: key(successor).public(),
         at_ms: 0,
     };
-    LastUndeliveredVotesSwap {
-        swap,
-        next_swap_allowed_at: until,
+    LastUnheardValidatorReplacement {
+        replacement: swap,
+        next_replacement_allowed_at: until,
     }
 }
 
 /// What is planned about node4 after its votes were missing for this long since they were shown to be.
 fn after(
     shown_for: Duration,
-    last: Option<LastUndeliveredVotesSwap>,
+    last: Option<LastUnheardValidatorReplacement>,
 ) -> (bool, Option<PlanWaitReason>) {
     let mut state = not_voting();
     if let Some(last) = last {
-        state.kernel.conduct.record_swap(last, &mut output());
+        state
+            .kernel
+            .validator_conduct
+            .record_swap(last, &mut output());
     }
     let now = AT + shown_for;
     all_report(&mut state, now);
@@ -119,7 +122,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     let mut state = not_voting();
     state
         .kernel
-        .conduct
+        .validator_conduct
         .record_swap(last_swap(9, 4, AT + s(300)), &mut output());
     let due = AT + (LOST_VOTES_TIMEOUT - SILENT_AFTER);
     let alert = Some(PlanWaitReason::SuccessorVotesLost {
@@ -134,7 +137,9 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     let later = due + s(1);
     beat_missing(&mut state, later, 3, &[]);
     review(&mut state, later);
-    assert!(!state.kernel.conduct.silences()[&key(4).public()].is_confirmed);
+    assert!(
+        !state.kernel.validator_conduct.silences()[&key(4).public()].is_confirmed_by_newest_reports
+    );
     assert_eq!(
         snapshot::observe(&state.kernel, later, None).undelivered_votes_swap_deferral,
         alert
@@ -153,7 +158,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
 #[test]
 fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     let mut state = not_voting();
-    let at = Moment {
+    let at = ClockReadings {
         now: AT,
         wall_ms: 5_000,
     };
@@ -164,7 +169,7 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     };
     misconduct::note_swap(&mut state.kernel, &replaced(3), &mut out);
     assert!(
-        state.kernel.conduct.last_swap().is_none(),
+        state.kernel.validator_conduct.last_swap().is_none(),
         "node3 is not silent"
     );
     misconduct::note_swap(&mut state.kernel, &replaced(4), &mut out);
@@ -185,7 +190,7 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     assert!(
         state
             .kernel
-            .conduct
+            .validator_conduct
             .was_swapped_out_and_not_restarted(&record(&state))
     );
     let started = NodeRecord {
@@ -195,12 +200,12 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     assert!(
         !state
             .kernel
-            .conduct
+            .validator_conduct
             .was_swapped_out_and_not_restarted(&started)
     );
     // The next process lets the rest of the time go by.
-    let restored = LastUndeliveredVotesSwap::restored(swap.clone(), 5_000 + 60_000);
-    assert_eq!(restored.next_swap_allowed_at, SWAP_INTERVAL - s(60));
+    let restored = LastUnheardValidatorReplacement::restored(swap.clone(), 5_000 + 60_000);
+    assert_eq!(restored.next_replacement_allowed_at, SWAP_INTERVAL - s(60));
 }
 
 fn two_votes(chain: &ChainRef, i: u8) -> EquivocationEvidence {
@@ -210,7 +215,7 @@ fn two_votes(chain: &ChainRef, i: u8) -> EquivocationEvidence {
             height: Height(5),
             round: Round(0),
             kind: VoteKind::Precommit,
-            block,
+            block_hash: block,
             validator: key(i).public(),
         };
         let signature = key(i).sign(&vote.sign_bytes(chain));
@@ -228,8 +233,14 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     for i in 1..=4 {
         beat(&mut state, AT, i, 100);
     }
-    let chain = state.kernel.membership.chain().unwrap().document.chain();
-    let at = Moment {
+    let chain = state
+        .kernel
+        .membership
+        .chain()
+        .unwrap()
+        .genesis_document
+        .chain();
+    let at = ClockReadings {
         now: AT,
         wall_ms: 0,
     };
@@ -237,7 +248,7 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     let reporter = NodeId::numbered(1);
     let mut forged = two_votes(&chain, 3);
     if let EquivocationEvidence::Votes { second, .. } = &mut forged {
-        second.vote.block = Some(Hash([2; 32]));
+        second.vote.block_hash = Some(Hash([2; 32]));
     }
     misconduct::record_equivocations(
         &mut state.kernel,
@@ -246,7 +257,7 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         &mut out,
     );
     assert!(
-        state.kernel.conduct.equivocations().is_empty(),
+        state.kernel.validator_conduct.equivocations().is_empty(),
         "after a false one nothing counts"
     );
     let proven = two_votes(&chain, 3);
@@ -280,9 +291,9 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     assert_eq!(failed, [false, false, true, false]);
     let status = status::status(&state, AT, crate::views::status::Overview::default());
     let node = &status.nodes[&NodeId::numbered(3)];
-    let code = node.symptom.as_ref().map(|symptom| symptom.code);
-    assert_eq!(code, Some(SymptomCode::Equivocating));
-    assert!(!node.voting && !node.approved, "{node:?}");
+    let code = node.voting_fault.as_ref().map(|symptom| symptom.code);
+    assert_eq!(code, Some(VotingFaultCode::Equivocating));
+    assert!(!node.voting && !node.is_approved_for_seat, "{node:?}");
 }
 
 pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> Option<KeptStep> {
@@ -300,7 +311,7 @@ pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> O
         disk: None,
     };
     change(&mut data);
-    let keep = state.kernel.rules.replaced_data_ttl;
+    let keep = state.kernel.rules.replaced_validator_data_ttl;
     state.retention = Retention::restored([data].into_iter(), keep, 0);
     planning::observe(state, AT, None).retained_data[0].step
 }
@@ -320,7 +331,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
             .unwrap();
         let (_, beat) = node.volatile.last_heartbeat.as_mut().unwrap();
         beat.oldest_block = Height(oldest);
-        beat.catching_up = fetches.then_some(CatchUpProgress::History {
+        beat.catch_up_progress = fetches.then_some(CatchUpProgress::History {
             oldest_block: Height(oldest),
             origin: axolotl_common::Origin::ZERO,
             seconds_left: None,
@@ -334,7 +345,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         .get_mut(&left)
         .unwrap()
         .record
-        .leaving = Some(DepartureKind::Drain);
+        .requested_departure = Some(DepartureKind::Drain);
     let serves = |state: &Cluster| {
         let observed = planning::observe(state, AT, None).kernel;
         let count = observed.nodes_serving_history.len() + observed.operator_removed_nodes.len();
@@ -366,7 +377,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
 fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed() {
     let heard = |heights: &[u64]| {
         let mut state = state(4);
-        state.kernel.rules.replaced_data_ttl = AT - s(1);
+        state.kernel.rules.replaced_validator_data_ttl = AT - s(1);
         for (i, height) in (1..).zip(heights) {
             beat(&mut state, AT, i, *height);
         }
@@ -382,7 +393,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     let mut state = heard(&[100, 100, 100]);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
     let key_left = |data: &mut KeptData| data.key_destroyed = false;
-    state.kernel.rules.replaced_data_ttl = AT + s(1);
+    state.kernel.rules.replaced_validator_data_ttl = AT + s(1);
     assert_eq!(kept(&mut state, |_| {}), None, "too early");
     assert_eq!(kept(&mut state, key_left), Some(KeptStep::DestroyKey));
     let never_voted = |data: &mut KeptData| data.voted = false;
@@ -438,7 +449,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     state.kernel.recovery_in_progress = Some(RecoveryProgress {
         phase: RecoveryPhase::Sealing,
         summary: Notice::default(),
-        locked_record_members: Vec::new(),
+        members_of_record_in_locked_block: Vec::new(),
     });
     assert_eq!(kept(&mut state, key_left), None);
     assert_eq!(needs(&state).as_deref(), Some("open_recovery"));
@@ -462,7 +473,13 @@ fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
     node.record.approval = SeatApproval::Approved;
-    let document = state.kernel.membership.chain().unwrap().document.clone();
+    let document = state
+        .kernel
+        .membership
+        .chain()
+        .unwrap()
+        .genesis_document
+        .clone();
     for i in 1..=5 {
         beat(&mut state, AT, i, 100);
     }
@@ -503,7 +520,7 @@ fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
     let mut state = state(4);
     let learner = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&learner).unwrap();
-    node.record.instance = Some(learner.clone());
+    node.record.instance_label = Some(learner.clone());
     let keeps = |state: &Cluster| {
         snapshot::observe(&state.kernel, AT, None)
             .inhibitors

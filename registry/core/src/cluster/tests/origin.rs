@@ -1,6 +1,6 @@
 //! A chain that continues another one, above 2^32.
 
-use axolotl_common::registry_api::{Directive, HistoryReport};
+use axolotl_common::registry_api::{BlockRetentionReport, Directive};
 
 use super::{living::kept, *};
 use crate::{
@@ -56,10 +56,14 @@ fn no_halt_is_reported_while_the_validators_load_the_genesis() {
             let now = AT + Duration::from_secs(seconds);
             halts::review(
                 &mut state.kernel,
-                &mut EffectCollector::new(Moment { now, wall_ms: 0 }, 1),
+                &mut EffectCollector::new(ClockReadings { now, wall_ms: 0 }, 1),
             );
         }
-        state.kernel.chain_progress.halt().map(|halt| halt.height)
+        state
+            .kernel
+            .chain_progress
+            .halt()
+            .map(|halt| halt.last_block_height)
     };
     assert_eq!(halted_at(unheard()), None);
     assert_eq!(halted_at(heard(ORIGIN)), Some(Height(ORIGIN)));
@@ -72,8 +76,8 @@ fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
         let mut state = heard(head);
         change_beats(&mut state, |beat| {
             beat.oldest_block = Height(oldest);
-            beat.history = Some(HistoryReport {
-                budget: None,
+            beat.block_retention = Some(BlockRetentionReport {
+                data_size_budget: None,
                 keeps_every_block: true,
                 has_damaged_blocks: false,
             });
@@ -95,7 +99,7 @@ fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
     ];
     for (head, oldest, expected) in table {
         let mut state = heard(head);
-        state.kernel.rules.replaced_data_ttl = AT / 2;
+        state.kernel.rules.replaced_validator_data_ttl = AT / 2;
         change_beats(&mut state, |beat| beat.oldest_block = Height(oldest));
         let step = kept(&mut state, |data| {
             (data.oldest, data.head) = (Height(0), Height(head));

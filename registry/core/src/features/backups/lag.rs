@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use axolotl_common::{
     Epoch, Hash, Height,
-    registry_api::{ArchiveProgress, ArchiveStatus, VerifiedBlock},
+    registry_api::{ArchiveStatus, ArchiverReport, VerifiedArchiveBlock},
 };
 
 use super::BackupWarning;
-use crate::{MAX_TEXT_LEN, Now, types::effect::Moment};
+use crate::{MAX_TEXT_LEN, Now, types::effect::ClockReadings};
 
 /// What the archiver has reported.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct ArchiveLag {
     measured: Option<(Now, Duration)>,
     height: Option<Height>,
     oldest_block: Option<Height>,
-    verified: Option<VerifiedBlock>,
+    verified: Option<VerifiedArchiveBlock>,
     /// Whether blocks that were archived cannot be restored.
     has_loss: bool,
     /// Since when every report has named a failure, and the newest cause.
@@ -40,9 +40,9 @@ impl ArchiveLag {
     }
 
     /// Records a report. `head` is the chain's: the archiver's source may be behind without knowing it.
-    pub(crate) fn report(&mut self, at: Moment, head: Height, progress: ArchiveProgress) {
+    pub(crate) fn report(&mut self, at: ClockReadings, head: Height, progress: ArchiverReport) {
         // Only a report about the same archive shows that its mark is gone.
-        if let Some(archive) = progress.archive {
+        if let Some(archive) = progress.archive_identity {
             let elsewhere = self
                 .disowned
                 .filter(|(place, _)| *place != archive.location_hash);
@@ -52,8 +52,8 @@ impl ArchiveLag {
             self.disowned = here.or(elsewhere);
         }
 
-        if let Some(block) = progress.archived {
-            let age = match block.was_chain_head && block.height >= head {
+        if let Some(block) = progress.newest_restorable_block {
+            let age = match block.was_head_of_source_node && block.height >= head {
                 true => Duration::ZERO,
                 false => Duration::from_millis(at.wall_ms)
                     .saturating_sub(Duration::from_secs(block.timestamp)),
@@ -61,12 +61,12 @@ impl ArchiveLag {
             // Before the first block, the count began at this registry's start, and the archive may be far older.
             let known = self
                 .lag(at.now)
-                .filter(|_| self.height.is_some() || block.was_chain_head);
+                .filter(|_| self.height.is_some() || block.was_head_of_source_node);
             let lag = known.map_or(age, |known| known.min(age));
             self.measured = Some((at.now, lag));
             self.height = Some(block.height);
             self.oldest_block = progress.oldest_block;
-            self.verified = progress.verified;
+            self.verified = progress.last_verified_block;
         }
         self.has_loss = progress.first_unrestorable_block.is_some();
         if let Some(Height(first)) = progress.first_unrestorable_block {
@@ -84,11 +84,11 @@ impl ArchiveLag {
     /// Returns the archive as `/status` shows it.
     pub(crate) fn shown(&self, now: Now) -> Option<ArchiveStatus> {
         Some(ArchiveStatus {
-            height: self.height,
+            newest_restorable_height: self.height,
             oldest_block: self.height.and(self.oldest_block),
             lag_seconds: self.lag(now)?.as_secs(),
-            verified: self.verified.clone(),
-            undisownable_timeline: None,
+            last_verified_block: self.verified.clone(),
+            timeline_too_active_to_disown: None,
             failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),
         })
     }

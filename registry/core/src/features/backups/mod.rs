@@ -9,7 +9,9 @@ use std::{collections::BTreeMap, fmt};
 
 use axolotl_common::{
     Epoch, Height, disowned,
-    registry_api::{ArchiveProgress, ArchiveStatus, BackupStatus, BackupSuccess, KnownArchive},
+    registry_api::{
+        ArchiveStatus, ArchiverReport, BackupArchiveIdentity, BackupStatus, BackupSuccess,
+    },
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -182,12 +184,12 @@ impl Backups {
     }
 
     /// Returns the archives that must not be started again without the operator.
-    pub(crate) fn archives(&self) -> &[KnownArchive] {
+    pub(crate) fn archives(&self) -> &[BackupArchiveIdentity] {
         &self.newest.archives
     }
 
     /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
-    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut EffectCollector) {
+    pub(crate) fn remember(&mut self, archive: BackupArchiveIdentity, out: &mut EffectCollector) {
         let known = &mut self.newest.archives;
         if known.contains(&archive) {
             return;
@@ -248,7 +250,7 @@ impl Backups {
 /// Returns the continuous backup as `/status` shows it.
 pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatus> {
     Some(ArchiveStatus {
-        undisownable_timeline: cluster.kernel.backup_archive_reports.growing_timeline(),
+        timeline_too_active_to_disown: cluster.kernel.backup_archive_reports.growing_timeline(),
         ..cluster.archive_lag.shown(now)?
     })
 }
@@ -256,7 +258,7 @@ pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatu
 /// Handles a report of an archiver: where its archive ends, which the kernel takes as evidence, or what it has added.
 pub(crate) fn note_progress(
     cluster: &mut Cluster,
-    progress: ArchiveProgress,
+    progress: ArchiverReport,
     out: &mut EffectCollector,
 ) {
     match (
@@ -266,13 +268,15 @@ pub(crate) fn note_progress(
         (Some(chain), Some(end)) => {
             cluster
                 .kernel
-                .certificates
+                .epoch_certificates
                 .raise_highest(chain, end.certificate.clone(), out);
-            cluster
-                .kernel
-                .backup_archive_reports
-                .report(progress.archive.map(|archive| archive.location_hash), end);
-            if let Some(timeline) = progress.undisownable_timeline {
+            cluster.kernel.backup_archive_reports.report(
+                progress
+                    .archive_identity
+                    .map(|archive| archive.location_hash),
+                end,
+            );
+            if let Some(timeline) = progress.timeline_too_active_to_disown {
                 cluster
                     .kernel
                     .backup_archive_reports
@@ -280,7 +284,10 @@ pub(crate) fn note_progress(
             }
         }
         (Some(_), None) => {
-            if let Some(archive) = progress.archived.and(progress.archive) {
+            if let Some(archive) = progress
+                .newest_restorable_block
+                .and(progress.archive_identity)
+            {
                 cluster.backups.remember(archive, out);
             }
             let head = cluster.kernel.head(out.input_time.now);

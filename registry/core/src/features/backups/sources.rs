@@ -33,7 +33,7 @@ fn is_foreign(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     state.membership.ownership().is_some()
         && node.is_some_and(|node| {
-            node.record.approval != SeatApproval::Approved && node.record.instance.is_none()
+            node.record.approval != SeatApproval::Approved && node.record.instance_label.is_none()
         })
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
             .last_heartbeat
             .as_ref()?;
         state
-            .certificates
+            .epoch_certificates
             .contradiction(key)
             .is_none()
             .then(|| BackupSource {
@@ -77,7 +77,7 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
     if sources.iter().any(is_caught_up) {
         sources.retain(is_caught_up);
     }
-    let leader = state.conduct.leader();
+    let leader = state.validator_conduct.leader();
     sources.sort_by_key(|source| {
         let leads = leader == Some(&source.node);
         (is_foreign(state, &source.node), source.is_validator, leads)

@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 
 use super::*;
-use crate::{Effect, Moment, Now, stored::StoreContents};
+use crate::{ClockReadings, Effect, Now, stored::StoreContents};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -22,7 +22,7 @@ fn succeed_as(
     hour: u64,
     took: u64,
 ) -> Backups {
-    let at = Moment {
+    let at = ClockReadings {
         now: Now::ZERO,
         wall_ms: hour * HOUR_MS,
     };
@@ -30,8 +30,8 @@ fn succeed_as(
         height: Height(height),
         state_root: Hash([7; 32]),
         state_only,
-        source: NodeId::numbered(1),
-        bytes: 1,
+        source_node: NodeId::numbered(1),
+        size_bytes: 1,
     };
     let (took_ms, mut out) = (took * HOUR_MS, EffectCollector::new(at, 1));
     backups.succeeded(BackupSuccess { backup, took_ms }, &mut out);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::{BackupSummary, KnownArchive};
+use axolotl_common::registry_api::{BackupArchiveIdentity, BackupSummary};
 use serde::{Deserialize, Serialize};
 
 /// The newest verified backup of each kind, and the archives in use.
@@ -14,7 +14,7 @@ pub struct NewestBackups {
     pub state_only: Option<StoredBackup>,
     /// The archives that have worked, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub archives: Vec<KnownArchive>,
+    pub archives: Vec<BackupArchiveIdentity>,
 }
 
 /// A verified backup.

@@ -79,7 +79,7 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
     let AlertPolicy {
         severity,
         alert_delay_s: delay_s,
-        lowest_failing_check_level: fails,
+        fails_status_check_from: fails,
         prometheus_alert_name: alert,
     } = policy(&code).unwrap_or(UNDECLARED);
     HealthCondition {
@@ -89,7 +89,7 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
         node: None,
         severity,
         alert_delay_s: delay_s,
-        first_failing_check_level: fails,
+        fails_status_check_from: fails,
         prometheus_alert: alert.map(str::to_owned),
     }
 }
@@ -97,7 +97,7 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
 /// Returns the conditions that a registry reports, or would report if it were of this release.
 pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
     status
-        .conditions
+        .health_conditions
         .clone()
         .unwrap_or_else(|| evaluate(status))
 }
@@ -106,7 +106,7 @@ pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
 pub fn evaluate(status: &StatusResponse) -> Vec<HealthCondition> {
     let mut found = faults::of_chain(status);
     found.extend(status.warnings.iter().filter_map(of_warning));
-    for why in &status.readiness.healing_blocked_by {
+    for why in &status.healing_readiness.healing_blocked_by {
         let has_alert = found
             .iter()
             .any(|one| one.code == why.code && one.severity > Severity::Info);

@@ -8,14 +8,18 @@ use crate::{
         frontier_sources::certificates::HeadContradiction, nodes::Node, recovery::Recovery,
         state::KernelState,
     },
-    types::{effect::Moment, text::rfc3339},
+    types::{effect::ClockReadings, text::rfc3339},
 };
 
 /// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
 const MAX_AHEAD_S: u64 = 20;
 
 /// Returns the warnings that hold now.
-pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> Vec<Warning> {
+pub(crate) fn warnings(
+    state: &KernelState,
+    recovery: &Recovery,
+    at: ClockReadings,
+) -> Vec<Warning> {
     // Others need only the join token, and must not be able to page anybody.
     let nodes = state
         .nodes
@@ -28,7 +32,10 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
             .is_some_and(|heard| at.now < heard + state.rules.timings.unhealthy_after)
     };
     let forked = nodes.clone().filter(is_recent).filter(|node| {
-        state.certificates.contradiction(&node.record.public_key) == Some(HeadContradiction::Fork)
+        state
+            .epoch_certificates
+            .contradiction(&node.record.public_key)
+            == Some(HeadContradiction::Fork)
     });
     let forked: Vec<NodeId> = forked.map(|node| node.record.label.clone()).collect();
     let beats = nodes.filter_map(|node| node.volatile.last_heartbeat.as_ref());
@@ -38,14 +45,14 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
         .collect();
     let with_damage = |is_repaired: bool| -> Vec<NodeId> {
         let found = beats.iter().filter(|beat| {
-            beat.damage
+            beat.block_damage
                 .is_some_and(|damage| damage.lowest_unrepaired_block.is_none() == is_repaired)
         });
         found.map(|beat| beat.node_id.clone()).collect()
     };
     let lowest = beats
         .iter()
-        .filter_map(|beat| beat.damage?.lowest_unrepaired_block)
+        .filter_map(|beat| beat.block_damage?.lowest_unrepaired_block)
         .min();
     let repaired = with_damage(true);
     let timestamp = beats
@@ -56,7 +63,7 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
     let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
     let expiring = beats
         .iter()
-        .filter_map(|beat| Some((beat.tls_expiry?, &beat.node_id)));
+        .filter_map(|beat| Some((beat.tls_expires_unix_s?, &beat.node_id)));
     let returned = state.refused_validators.running_former_validators(at.now);
     let ledger = &recovery.durable().ballot_state;
     let warnings = [

@@ -86,7 +86,7 @@ pub(crate) fn zone_at(state: &KernelState, url: &str) -> Option<Zone> {
     };
     let records = state.nodes.all().values().map(|node| &node.record);
     let there = records.filter(|record| {
-        record.leaving.is_none()
+        record.requested_departure.is_none()
             && state.is_trusted(record)
             && record.hosts().any(|own| own.eq_ignore_ascii_case(host))
     });

@@ -235,7 +235,10 @@ impl Deployment<'_> {
         let has_machine = match outage {
             Outage::Nodes(_) => true,
             Outage::Zone(lost) => {
-                let mut managed = observed.seats.iter().filter(|seat| seat.instance.is_some());
+                let mut managed = observed
+                    .seats
+                    .iter()
+                    .filter(|seat| seat.instance_label.is_some());
                 observed.rules.zones.iter().any(|zone| Some(zone) != lost)
                     || managed.any(|seat| !outage.hits_seat(seat))
             }

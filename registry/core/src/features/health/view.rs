@@ -44,7 +44,7 @@ pub(crate) fn readiness(
         Some((<&str>::from(operation).to_owned(), Notice::from(inhibitor)))
     });
     HealingReadiness {
-        halted: halt::shown(state, deployment, now),
+        chain_halt: halt::shown(state, deployment, now),
         nodes_behind_on_epoch: proposals::lagging_nodes(state, now),
         healing_blocked_by: blocked(deployment, plan),
         refused_operations: refused.collect(),
@@ -91,7 +91,7 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
         let forecast = deployment.without(Outage::Nodes(&nodes));
         NodeLossForecast {
             assumed_lost_nodes: nodes,
-            loss: forecast.loss,
+            effect_of_loss: forecast.loss,
             operator_needed_reasons: forecast.reasons(),
         }
     };
@@ -132,8 +132,8 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
         ZoneStatus {
             zone: zone.cloned(),
             validators,
-            voters_outside: forecast.voting,
-            loss: forecast.loss,
+            voting_validators_elsewhere: forecast.voting,
+            effect_of_loss: forecast.loss,
             operator_needed_reasons: forecast.reasons(),
         }
     });
@@ -141,7 +141,7 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
     let mut left = observed.voting_count();
     let mut largest: Vec<usize> = zones
         .iter()
-        .map(|zone| left - zone.voters_outside)
+        .map(|zone| left - zone.voting_validators_elsewhere)
         .collect();
     largest.sort_unstable_by_key(|voting| Reverse(*voting));
     let keeps_quorum = |lost: &usize| {
@@ -183,11 +183,11 @@ pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -
             validators: zone.validators.len(),
             n,
             quorum,
-            loss: zone.loss,
+            loss: zone.effect_of_loss,
         });
     let stopping = zones
         .iter()
-        .filter(|zone| zone.loss == ZoneLossEffect::Stop);
+        .filter(|zone| zone.effect_of_loss == ZoneLossEffect::Stop);
     let at_risk = stopping.filter_map(|zone| {
         Some(Warning::ZoneAtRisk {
             zone: zone.zone.clone(),

@@ -42,7 +42,7 @@ pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
 /// Returns the blocks from its oldest on that a node cannot serve. Earlier releases name only the lowest damaged one.
 fn gaps(beat: &Heartbeat) -> BlockRanges {
     let damaged = beat
-        .damage
+        .block_damage
         .and_then(|damage| damage.lowest_unrepaired_block);
     beat.damaged_block_ranges
         .union(&damaged.into_iter().collect())
@@ -56,11 +56,11 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
         .unfit_reason
         .as_ref()
         .is_some_and(|why| why.code == UNFIT_CONFLICT);
-    let is_forked = reports_conflict || state.certificates.contradiction(key).is_some();
+    let is_forked = reports_conflict || state.epoch_certificates.contradiction(key).is_some();
 
     let counts = now.saturating_sub(*at) < state.rules.timings.unhealthy_after
         && state.is_trusted(&node.record)
-        && !(is_forked || beat.data_lost || node.is_hung());
+        && !(is_forked || beat.is_data_directory_lost || node.is_hung());
     counts.then(|| Holder {
         node,
         beat,
@@ -95,7 +95,7 @@ pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
         let reached = BlockRanges::of(Height(0), beat.height);
         intact.add(node, blocks.intersection(&reached));
         if beat
-            .damage
+            .block_damage
             .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
         {
             damaged = damaged.union(&gaps(beat).intersection(&reached));
@@ -184,7 +184,7 @@ impl<'a> Census<'a> {
     pub(crate) fn damaged(&self) -> BlockRanges {
         let beats = self.holders.iter().map(|holder| holder.beat);
         let damaged = beats.filter(|beat| {
-            beat.damage
+            beat.block_damage
                 .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
         });
         damaged.fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
@@ -194,9 +194,9 @@ impl<'a> Census<'a> {
     /// settings, or leave, are no lasting copies; a chain with few others needs only those.
     pub(crate) fn scarce(&self) -> (BlockRanges, usize) {
         let lasts = |holder: &&Holder<'_>| {
-            holder.beat.history.is_some()
+            holder.beat.block_retention.is_some()
                 && !holder.beat.syncing
-                && holder.node.record.leaving.is_none()
+                && holder.node.record.requested_departure.is_none()
                 && !full_copies::may_prune(self.state, holder.node)
         };
         let lasting: Vec<_> = self.holders.iter().filter(lasts).collect();

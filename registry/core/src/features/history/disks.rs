@@ -247,7 +247,7 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
     // A full disk ends the heartbeats, and must not end the warning.
     let all = state.nodes.all();
     let is_in_use = |node: &Node| {
-        node.record.leaving.is_none()
+        node.record.requested_departure.is_none()
             && node.record.superseded_by.is_none()
             && !state
                 .nodes

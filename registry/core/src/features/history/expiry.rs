@@ -78,7 +78,7 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
         .fleet
         .managed()
         .get(managed)
-        .and_then(|m| m.record.removing);
+        .and_then(|m| m.record.removal_reason);
     KeptData {
         node: managed.clone(),
         voted,
@@ -302,7 +302,7 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStat
     let open = open_matter(cluster, &verdicts, now);
     let shown = |kept: &Kept| {
         let data = &kept.data;
-        let lifetime = data.lifetime(cluster.kernel.rules.replaced_data_ttl);
+        let lifetime = data.lifetime(cluster.kernel.rules.replaced_validator_data_ttl);
         let held_by = open.clone();
         let held_by = held_by.or_else(|| few_copies(cluster, data, &verdicts, now));
         let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));

@@ -56,7 +56,7 @@ fn assured(stored: Depth) -> Depth {
 /// Only `HISTORY_BLOCKS` gives blocks up: a node with a size budget relies on full copies.
 pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
     let first = state.membership.origin().first_block();
-    match beat.history {
+    match beat.block_retention {
         Some(_) => first,
         None => beat
             .configured_oldest_block
@@ -67,7 +67,7 @@ pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
 
 /// Returns the depth to have on record for a node after this heartbeat.
 fn depth_after(state: &KernelState, beat: &Heartbeat, stored: Option<Depth>) -> Depth {
-    if beat.history.is_some() {
+    if beat.block_retention.is_some() {
         return Depth::All;
     }
 
@@ -95,7 +95,7 @@ fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
         let record = &node.record;
         record.superseded_by.is_some()
             || record.approval == SeatApproval::Revoked
-            || record.leaving == Some(DepartureKind::Delete)
+            || record.requested_departure == Some(DepartureKind::Delete)
     })
 }
 
@@ -115,7 +115,7 @@ impl Floor {
         let stored = stored.unwrap_or_else(|| {
             let claims_all = |record: &&NodeRecord| {
                 (record.keeps_all_blocks || record.is_archive_node)
-                    && record.leaving != Some(DepartureKind::Delete)
+                    && record.requested_departure != Some(DepartureKind::Delete)
             };
             let full_nodes = records.filter(claims_all);
             StoredFloor {
@@ -138,7 +138,7 @@ impl Floor {
 
         Some(HistoryFloor {
             oldest_block: first,
-            history_blocks,
+            blocks_kept_below_head: history_blocks,
         })
     }
 

@@ -26,7 +26,7 @@ use crate::{
         state::KernelState,
     },
     mutant,
-    types::{effect::Moment, instance::InstanceOrigin},
+    types::{effect::ClockReadings, instance::InstanceOrigin},
 };
 
 /// A full copy that is silent for this long gets a successor. A designation is permanent, so a restart must not cause one.
@@ -70,12 +70,16 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
         .fleet
         .managed_of(record)
         .map(|managed| &managed.record);
-    let is_removable = managed.is_some_and(|managed| managed.origin == InstanceOrigin::Registry);
+    let is_removable =
+        managed.is_some_and(|managed| managed.created_by == InstanceOrigin::Registry);
     let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
-    let is_able =
-        |beat: &Heartbeat| beat.history.is_some() && beat.unfit_reason.is_none() && !beat.data_lost;
+    let is_able = |beat: &Heartbeat| {
+        beat.block_retention.is_some()
+            && beat.unfit_reason.is_none()
+            && !beat.is_data_directory_lost
+    };
     state.may_validate(record)
-        && record.leaving.is_none()
+        && record.requested_departure.is_none()
         && record.superseded_by.is_none()
         && (state.membership.has_or_gets_seat(&record.public_key) || !is_removable)
         && beat.is_none_or(is_able)
@@ -123,7 +127,10 @@ fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> boo
         // Some file systems report no size at all.
         Some(found) => {
             found.disk_total_bytes == 0
-                || found.disk_free_bytes.saturating_add(found.data_bytes) > needed
+                || found
+                    .disk_free_bytes
+                    .saturating_add(found.data_directory_bytes)
+                    > needed
         }
         // The first heartbeats of a process have no sizes yet.
         None => {
@@ -137,7 +144,7 @@ fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> boo
 pub(crate) fn next_designee(
     state: &KernelState,
     verdicts: &LivenessVerdicts,
-    at: Moment,
+    at: ClockReadings,
 ) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
     // Each may yet report a promise that this store does not know.
@@ -163,7 +170,7 @@ pub(crate) fn next_designee(
     }
     let rank = |node: &Node| {
         let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
-        let has_budget = beat.history?.budget.is_some();
+        let has_budget = beat.block_retention?.data_size_budget.is_some();
         let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
         let is_eligible = !is_designated(node)
             && is_in(verdicts, node, NodeState::Healthy)
@@ -195,7 +202,7 @@ pub(crate) fn complete<'a>(
         .map(|chain| chain.validators.epoch());
     let promised = |node: &'a Node| {
         let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
-        let history = beat.history?;
+        let history = beat.block_retention?;
         let is_promised = history.keeps_every_block
             || (node.record.keeps_all_blocks && mutant!(PromiseNotAwaited));
         let counts = is_promised

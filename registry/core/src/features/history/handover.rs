@@ -39,7 +39,7 @@ pub(crate) fn serves_pool(
     let validators =
         others(state, label, verdicts).filter(|(node, _)| set.contains(&node.record.public_key));
     let copied = validators
-        .filter_map(|(_, beat)| beat.txpool_synced_epoch)
+        .filter_map(|(_, beat)| beat.txpools_copied_up_to_epoch)
         .max();
     copied.is_some_and(|epoch| epoch < set.epoch())
 }
@@ -57,16 +57,16 @@ pub(crate) fn unique_state(
         .volatile
         .last_heartbeat
         .as_ref()?;
-    let (oldest, mut held_from) = (beat.state?.oldest_readable_state, beat.height);
+    let (oldest, mut held_from) = (beat.state_history?.oldest_readable_state, beat.height);
     for (node, other) in others(state, label, verdicts) {
-        if node.record.leaving.is_some()
+        if node.record.requested_departure.is_some()
             || node.volatile.caught_up_since.is_none()
             || !state.is_trusted(&node.record)
         {
             continue;
         }
         // A node of an earlier release may hold it.
-        let other = other.state?;
+        let other = other.state_history?;
         if other.initial_state_height <= oldest
             && other.oldest_readable_state.0 <= oldest.0.saturating_add(PRUNING_SKEW_BLOCKS)
         {

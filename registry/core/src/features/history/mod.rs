@@ -19,7 +19,7 @@ pub mod warnings;
 
 use axolotl_common::{
     NodeId, PublicKey,
-    registry_api::{Directive, HistoryOffer},
+    registry_api::{Directive, OldBlocksOffer},
 };
 
 use crate::{
@@ -41,7 +41,7 @@ pub(crate) fn review(
     state: &mut KernelState,
     recovery: &Recovery,
     key: &PublicKey,
-    offers: &[HistoryOffer],
+    offers: &[OldBlocksOffer],
     out: &mut EffectCollector,
 ) {
     let Some(label) = state.nodes.labels().get(key).cloned() else {
@@ -51,7 +51,7 @@ pub(crate) fn review(
     let now = out.input_time.now;
     if !full_copies::are_needed(state)
         || state.recovery_in_progress.is_some()
-        || state.provenance.is_unconfirmed()
+        || state.store_provenance.is_unconfirmed()
         || state.fleet.is_shut_down()
         || fences::fence(state, recovery, now).is_some()
     {
@@ -79,7 +79,7 @@ pub(crate) fn review(
     let Some(history) = node.history().filter(|history| !history.keeps_every_block) else {
         return;
     };
-    let order = match history.budget {
+    let order = match history.data_size_budget {
         _ if node.record.keeps_all_blocks => Some(Directive::KeepHistory),
         Some(budget) if budget.excess_bytes() > 0 => full_copies::permit(state, &verdicts, now),
         _ => None,
@@ -102,16 +102,19 @@ fn remember(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) 
             .history()
             .is_some_and(|history| history.keeps_every_block);
     let growth = node.volatile.disk_trend.growth();
-    let new_growth =
-        growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
+    let new_growth = growth.filter(|growth| {
+        stored
+            .disk_growth
+            .is_none_or(|old| growth.differs_from(old))
+    });
     let full_copy_bytes = node.full_copy_bytes();
-    let is_new_size =
-        full_copy_bytes.abs_diff(stored.full_copy_bytes) > stored.full_copy_bytes / SIZE_STEP_PART;
+    let is_new_size = full_copy_bytes.abs_diff(stored.full_history_data_bytes)
+        > stored.full_history_data_bytes / SIZE_STEP_PART;
     if (is_new_promise || is_new_size || new_growth.is_some()) && state.is_trusted(stored) {
         let record = NodeRecord {
             keeps_all_blocks: stored.keeps_all_blocks || is_new_promise,
-            full_copy_bytes,
-            growth,
+            full_history_data_bytes: full_copy_bytes,
+            disk_growth: growth,
             ..stored.clone()
         };
         state.nodes.put(record, out);

@@ -12,7 +12,7 @@ use std::{
 use axolotl_common::{
     BlockRanges, Epoch, Height, NodeId, ProcessId, PublicKey,
     membership::RecordKind,
-    registry_api::{Heartbeat, HistoryOffer, HistoryOfferResponse, Notice},
+    registry_api::{Heartbeat, Notice, OldBlocksOffer, OldBlocksOfferResponse},
 };
 
 use super::{
@@ -59,7 +59,7 @@ struct Disk {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restoration {
     accepted: AcceptedLoss,
-    offers: BTreeMap<ProcessId, (Now, HistoryOffer)>,
+    offers: BTreeMap<ProcessId, (Now, OldBlocksOffer)>,
     disks: BTreeMap<NodeId, Disk>,
     /// For each node that lacks old blocks: how many, and when that last fell.
     backfills: BTreeMap<PublicKey, (u64, Now)>,
@@ -86,7 +86,7 @@ impl Restoration {
     }
 
     /// Returns the current offers.
-    pub(crate) fn offers(&self, now: Now) -> impl Iterator<Item = &HistoryOffer> {
+    pub(crate) fn offers(&self, now: Now) -> impl Iterator<Item = &OldBlocksOffer> {
         let current = self
             .offers
             .values()
@@ -133,7 +133,9 @@ impl Restoration {
             _ => now,
         };
         // An earlier release has no floor, but says whether it backfills.
-        if lacking > 0 && (beat.configured_oldest_block.is_some() || beat.catching_up.is_some()) {
+        if lacking > 0
+            && (beat.configured_oldest_block.is_some() || beat.catch_up_progress.is_some())
+        {
             self.backfills.insert(key, (lacking, since));
         }
         self.backfills
@@ -170,7 +172,7 @@ fn idle_data(cluster: &Cluster) -> Vec<NodeId> {
             .node_run_by(label)
             .is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
         // Others are about to be started again, and a reader could hold their volume on another machine.
-        managed.record.stopped.is_some() && !managed.is_running() && !has_seat
+        managed.record.deliberate_stop.is_some() && !managed.is_running() && !has_seat
     });
     let mut nodes: Vec<NodeId> = kept
         .chain(stopped.map(|(label, _)| label))
@@ -284,13 +286,13 @@ pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
 /// the registry cannot tell what is missing.
 pub(crate) fn offer(
     cluster: &mut Cluster,
-    mut offer: HistoryOffer,
+    mut offer: OldBlocksOffer,
     is_managed: bool,
     now: Now,
-) -> Option<HistoryOfferResponse> {
+) -> Option<OldBlocksOfferResponse> {
     let own = &mut cluster.restoration;
     // Only the runtime knows whose data a reader has.
-    let node = offer.node.clone().filter(|_| is_managed);
+    let node = offer.data_source_node.clone().filter(|_| is_managed);
     let disk = node.as_ref().and_then(|node| own.disks.get_mut(node));
     let is_wanted = !is_managed || disk.as_ref().is_some_and(|disk| disk.awaited.is_some());
     offer.offered_blocks = offer
@@ -315,7 +317,7 @@ pub(crate) fn offer(
 
     let own = &mut cluster.restoration;
     own.offers.retain(|_, (at, _)| now < *at + OFFER_TTL);
-    let before = own.offers.remove(&offer.reader_process);
+    let before = own.offers.remove(&offer.serving_process_id);
     // An offer without blocks counts only from a reader that has shown some, and is now busy reading them.
     let is_void = match &offer.offered_blocks {
         Some(holds) => missing.intersection(holds).is_empty(),
@@ -325,20 +327,21 @@ pub(crate) fn offer(
         if before.is_none_or(|(_, before)| before.offered_blocks.is_none()) {
             own.last_news = now;
         }
-        own.offers.insert(offer.reader_process, (now, offer));
+        own.offers.insert(offer.serving_process_id, (now, offer));
     }
-    Some(HistoryOfferResponse {
-        genesis_hash: state.membership.chain()?.document.hash(),
-        origin: state.membership.origin(),
+    Some(OldBlocksOfferResponse {
+        genesis_hash: state.membership.chain()?.genesis_document.hash(),
+        genesis_height: state.membership.origin(),
         missing_blocks: missing,
-        request: None,
+        relayed_block_request: None,
     })
 }
 
 /// Returns the blocks that the archiver last reported the archive to have.
 pub(crate) fn archived(cluster: &Cluster, now: Now) -> BlockRanges {
     let archive = cluster.archive_lag.shown(now);
-    let bounds = archive.and_then(|archive| archive.oldest_block.zip(archive.height));
+    let bounds =
+        archive.and_then(|archive| archive.oldest_block.zip(archive.newest_restorable_height));
     bounds.map_or_else(BlockRanges::default, |(oldest, newest)| {
         BlockRanges::of(oldest, newest)
     })
@@ -404,7 +407,7 @@ pub(crate) fn heard(
     cluster: &mut Cluster,
     key: &PublicKey,
     out: &mut EffectCollector,
-) -> Vec<HistoryOffer> {
+) -> Vec<OldBlocksOffer> {
     let state = &cluster.kernel;
     let now = out.input_time.now;
     let node = state
@@ -426,7 +429,7 @@ pub(crate) fn heard(
         .filter(|offer| offer.offered_blocks.is_some())
         .cloned()
         .collect();
-    offers.sort_by_key(|offer| offer.node.is_none());
+    offers.sort_by_key(|offer| offer.data_source_node.is_none());
     offers
 }
 

@@ -9,7 +9,7 @@ use crate::{
     Now, mutant,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, EffectCollector, Moment},
+        effect::{ClockReadings, Effect, EffectCollector},
         stored::StoreWrite,
     },
 };
@@ -40,7 +40,7 @@ impl Retention {
             keep_replaced,
             last_erased: None,
         };
-        let at = Moment {
+        let at = ClockReadings {
             now: Now::ZERO,
             wall_ms,
         };
@@ -52,7 +52,7 @@ impl Retention {
         retention
     }
 
-    fn insert(&mut self, data: KeptData, at: Moment) {
+    fn insert(&mut self, data: KeptData, at: ClockReadings) {
         let passed = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
         let until = at.now + data.lifetime(self.keep_replaced).saturating_sub(passed);
         let kept = Kept {

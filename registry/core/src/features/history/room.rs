@@ -52,13 +52,13 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
             disk_id,
             disk_free_bytes,
             disk_total_bytes,
-            data_bytes,
+            data_directory_bytes: data_bytes,
             ..
         } = found;
         sizes.extend((!holder.node.record.is_archive_node).then_some(data_bytes));
         let is_same = match data.disk.filter(|_| disk_id != 0) {
             Some(disk) => disk == disk_id,
-            None => is_local && holder.node.record.instance.is_some(),
+            None => is_local && holder.node.record.instance_label.is_some(),
         };
         let is_current = cluster
             .retention

@@ -47,7 +47,7 @@ pub(crate) fn serves_history(
         let verdict = verdicts.get(other);
         let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
         // Another one that leaves may be gone before the blocks have arrived.
-        let stays = other != label && node.record.leaving.is_none();
+        let stays = other != label && node.record.requested_departure.is_none();
         let has_caught_up = node.volatile.caught_up_since.is_some();
         let counts = lives && stays && has_caught_up && state.may_validate(&node.record);
         let Some((_, beat)) = node.volatile.last_heartbeat.as_ref().filter(|_| counts) else {
@@ -58,7 +58,7 @@ pub(crate) fn serves_history(
         let blocks = copies::claimed(state, beat);
         let keeps_all = node.record.keeps_all_blocks && full_copies::stays(state, node);
         let lacks_some = !own_blocks.without(&blocks).is_empty();
-        are_fetched |= lacks_some && (beat.catching_up.is_some() || keeps_all);
+        are_fetched |= lacks_some && (beat.catch_up_progress.is_some() || keeps_all);
 
         // Standbys and observers may all be removed at once, when nobody needs them.
         let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);

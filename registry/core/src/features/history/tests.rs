@@ -8,7 +8,8 @@ use std::time::Duration;
 use axolotl_common::{
     Height, NodeId,
     registry_api::{
-        DataBudget, Directive, Heartbeat, HistoryOffer, HistoryReport, NodeResourceUsage, Notice,
+        BlockRetentionReport, DataBudget, Directive, Heartbeat, NodeResourceUsage, Notice,
+        OldBlocksOffer,
     },
 };
 
@@ -26,7 +27,7 @@ use crate::{
     kernel::{fleet::backoff::RestartUrgency, handlers::heartbeats, recovery::Recovery},
     types::{
         disks::VolumeToExpand,
-        effect::{Effect, EffectCollector, Moment},
+        effect::{ClockReadings, Effect, EffectCollector},
         instance::{CrashCause, InstanceExit},
         node::{DepartureKind, NodeRecord},
         recovery_state::StoreProvenance,
@@ -45,7 +46,7 @@ struct Network {
     beats: Vec<Heartbeat>,
     stored: StoreContents,
     /// The offers in the answer to the last heartbeat.
-    offers: Vec<HistoryOffer>,
+    offers: Vec<OldBlocksOffer>,
     /// Writes to the store so far.
     writes: usize,
 }
@@ -70,9 +71,9 @@ impl Network {
                 limit_bytes: 8 * GIB,
                 used_bytes: used_gib * GIB,
             };
-            beat.history = Some(HistoryReport {
-                budget: Some(budget),
-                ..HistoryReport::default()
+            beat.block_retention = Some(BlockRetentionReport {
+                data_size_budget: Some(budget),
+                ..BlockRetentionReport::default()
             });
             beats.push(beat.clone());
         }
@@ -95,8 +96,8 @@ impl Network {
         network
     }
 
-    fn history(&mut self, node: usize) -> &mut HistoryReport {
-        self.beats[node - 1].history.as_mut().unwrap()
+    fn history(&mut self, node: usize) -> &mut BlockRetentionReport {
+        self.beats[node - 1].block_retention.as_mut().unwrap()
     }
 
     fn record(&mut self, node: u64) -> &mut NodeRecord {
@@ -112,7 +113,7 @@ impl Network {
             StoreContents::default().recovery(),
             self.state.kernel.rules.timings,
         );
-        let mut out = EffectCollector::new(Moment { now, wall_ms }, 1);
+        let mut out = EffectCollector::new(ClockReadings { now, wall_ms }, 1);
         for i in nodes {
             let beat = &mut self.beats[usize::from(*i) - 1];
             beat.sequence_number = wall_ms;
@@ -196,9 +197,9 @@ fn disk_with(data_gib: u64, free_gib: u64) -> NodeResourceUsage {
         disk_free_bytes: free_gib * GIB,
         disk_total_bytes: (data_gib + free_gib) * GIB,
         disk_id: 0,
-        data_bytes: data_gib * GIB,
+        data_directory_bytes: data_gib * GIB,
         read_load: None,
-        finality: None,
+        finality_latency: None,
     }
 }
 
@@ -211,7 +212,12 @@ fn nobody_is_designated_before_a_budget_is_tight() {
     );
     assert_eq!(network.warnings(), []);
     network.record(5).approval = SeatApproval::Revoked;
-    network.history(5).budget.as_mut().unwrap().used_bytes = 9 * GIB;
+    network
+        .history(5)
+        .data_size_budget
+        .as_mut()
+        .unwrap()
+        .used_bytes = 9 * GIB;
     assert_eq!(network.round(&ALL), [], "a stranger's report");
 }
 
@@ -226,12 +232,12 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
         ),
         (
             "no budget",
-            |network| network.history(5).budget = None,
+            |network| network.history(5).data_size_budget = None,
             &[1, 5],
         ),
         (
             "an earlier release",
-            |network| network.beats[0].history = None,
+            |network| network.beats[0].block_retention = None,
             &[2, 3],
         ),
         (
@@ -251,7 +257,7 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
         ),
         (
             "a restored store",
-            |network| network.state.kernel.provenance = StoreProvenance::Restored,
+            |network| network.state.kernel.store_provenance = StoreProvenance::Restored,
             &[],
         ),
     ];
@@ -273,7 +279,12 @@ fn pruning_waits_for_the_promises() {
 
     network.history(1).keeps_every_block = true;
     network.history(2).keeps_every_block = true;
-    network.history(3).budget.as_mut().unwrap().used_bytes = 8 * GIB;
+    network
+        .history(3)
+        .data_size_budget
+        .as_mut()
+        .unwrap()
+        .used_bytes = 8 * GIB;
     let permit = Directive::Prune {
         below: Height(100),
         full_copy_holders: vec![key(1).public(), key(2).public()],
@@ -319,17 +330,17 @@ fn a_permit_covers_what_every_full_copy_holds() {
         ),
         (
             "lost its data",
-            |network| network.beats[1].data_lost = true,
+            |network| network.beats[1].is_data_directory_lost = true,
             None,
         ),
         (
             "rolled back",
-            |network| network.beats[1].history = None,
+            |network| network.beats[1].block_retention = None,
             None,
         ),
         (
             "leaves",
-            |network| network.record(2).leaving = Some(DepartureKind::Drain),
+            |network| network.record(2).requested_departure = Some(DepartureKind::Drain),
             None,
         ),
     ];
@@ -360,7 +371,7 @@ fn a_successor_needs_room_for_the_largest_full_copy() {
         network.beats[3].resources = Some(disk_with(10, 100));
         network.round(&ALL);
         // Only the record of node1 still has its size.
-        network.record(1).leaving = Some(DepartureKind::Drain);
+        network.record(1).requested_departure = Some(DepartureKind::Drain);
         network.state.kernel.nodes.note_exit(&NodeId::numbered(1));
         network.round(&ALL[1..]);
         network
@@ -435,7 +446,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
     network.history(2).keeps_every_block = false;
     network.record(2).keeps_all_blocks = false;
     network.record(5).keeps_all_blocks = true;
-    network.record(5).leaving = Some(DepartureKind::Drain);
+    network.record(5).requested_departure = Some(DepartureKind::Drain);
     network.beats[2].oldest_block = Height(60);
     network.round(&ALL);
     assert_eq!(is_needed(&network), (true, true));
@@ -448,7 +459,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
 fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
     let mut network = Network::pruning();
     network.record(5).keeps_all_blocks = true;
-    network.record(5).leaving = Some(DepartureKind::Drain);
+    network.record(5).requested_departure = Some(DepartureKind::Drain);
     let serves = |network: &Network| {
         let Network { state, now, .. } = network;
         serving::serves_history(
@@ -488,9 +499,9 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
                     disk_free_bytes: free,
                     disk_total_bytes: 120 * GIB,
                     disk_id: 7,
-                    data_bytes: GIB,
+                    data_directory_bytes: GIB,
                     read_load: None,
-                    finality: None,
+                    finality_latency: None,
                 });
             }
             network.round(&[2, 1]);
@@ -507,7 +518,7 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
         matches!(warnings[..], [DiskWarning::DiskFillsUp { days: 5, .. }]),
         "{warnings:?}"
     );
-    let stored = network.stored.nodes[&first].growth.unwrap();
+    let stored = network.stored.nodes[&first].disk_growth.unwrap();
     assert!(
         stored.disk_bytes_per_day.abs_diff(8_640_000_000) < 1_000,
         "{stored:?}"

@@ -197,7 +197,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
         let keepers = census
             .holders
             .iter()
-            .filter(|holder| holder.beat.history.is_some());
+            .filter(|holder| holder.beat.block_retention.is_some());
         let lacking = keepers.filter(|holder| !scarce.without(&holder.blocks).is_empty());
         warnings.push(HistoryWarning::HistoryCopiesLow {
             nodes: lacking
@@ -243,7 +243,7 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
         let was_trusted =
             state.is_trusted(record) || state.membership.has_named(&record.public_key);
         let found = record
-            .instance
+            .instance_label
             .as_ref()
             .and_then(|instance| cluster.restoration.found_in(instance));
         let reported = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| {

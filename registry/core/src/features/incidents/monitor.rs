@@ -26,7 +26,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, EffectCollector, Moment},
+        effect::{ClockReadings, Effect, EffectCollector},
     },
 };
 
@@ -69,7 +69,7 @@ impl Monitor {
     }
 
     /// Takes in the heartbeat that was just accepted from this key.
-    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: Moment) {
+    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: ClockReadings) {
         let node = state.nodes.by_key(key);
         let node = node.filter(|node| member_of(state, node).is_some());
         if let Some((_, beat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) {
@@ -187,7 +187,7 @@ impl Monitor {
         }
     }
 
-    fn sample(&mut self, state: &KernelState, verdicts: &LivenessVerdicts, at: Moment) {
+    fn sample(&mut self, state: &KernelState, verdicts: &LivenessVerdicts, at: ClockReadings) {
         // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
         let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
         let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
@@ -209,7 +209,7 @@ impl Monitor {
                 median(witnesses.map(|(wait, _)| wait))
             });
             timeline.shown(so_far.map(|longest_wait_ms| ClientImpact {
-                longest_wait_ms,
+                longest_wait_for_block_ms: longest_wait_ms,
                 covers_whole_incident: false,
             }))
         };
@@ -222,7 +222,7 @@ impl Monitor {
     /// `GET /samples`.
     pub(crate) fn samples(
         &self,
-        at: Moment,
+        at: ClockReadings,
         range: SampleTimeRange,
         nodes: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
@@ -256,7 +256,7 @@ fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
     let nodes = state.nodes.all();
     let instance = nodes
         .get(label)
-        .and_then(|node| node.record.instance.as_ref());
+        .and_then(|node| node.record.instance_label.as_ref());
     let until = instance.and_then(|instance| state.feature_requests.restart_grace_until(instance));
     let others = nodes.values().filter(|node| node.record.label != *label);
     let mut others = others
@@ -279,7 +279,7 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
     let first_change = events.iter().find_map(incidents::epoch_of);
     let previous = first_change.and_then(|epoch| {
         let succeeds = chain.epoch_records.get(&epoch)?.record.predecessor_hash;
-        let reference = chain.document.chain();
+        let reference = chain.genesis_document.chain();
         let mut earlier = chain.epoch_records.range(..epoch).map(|(_, signed)| signed);
         earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == succeeds)
     });
@@ -289,9 +289,12 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
 }
 
 /// Returns the earliest time at which the failure may have occurred: the last sign that its validators worked.
-fn onset_ms(state: &KernelState, timeline: &Timeline, at: Moment) -> u64 {
+fn onset_ms(state: &KernelState, timeline: &Timeline, at: ClockReadings) -> u64 {
     let last_sign = |node: &Node| {
-        let silence = state.conduct.silences().get(&node.record.public_key);
+        let silence = state
+            .validator_conduct
+            .silences()
+            .get(&node.record.public_key);
         let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote_at));
         let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
         let last_vote = at.wall_ms.saturating_sub(without_votes);

@@ -25,7 +25,7 @@ use super::waits::median;
 use crate::{
     Now,
     features::scaling::types::MAX_OBSERVERS,
-    types::{effect::Moment, text::rfc3339},
+    types::{effect::ClockReadings, text::rfc3339},
 };
 
 /// Nodes that are joining or have departed, beside the largest fleet.
@@ -82,7 +82,10 @@ impl Counters {
             at: reading.at,
             incarnation: reading.beat.incarnation,
             height: reading.beat.height.0,
-            transactions: reading.beat.commits.map(|commits| commits.transactions),
+            transactions: reading
+                .beat
+                .commit_stats
+                .map(|commits| commits.committed_transactions),
         }
     }
 
@@ -129,7 +132,7 @@ fn sample_at(now: Now) -> u64 {
 /// Returns a node's values in the order of [`NODE_ROLLUPS`].
 fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
     let resources = beat.resources;
-    let finality = resources.and_then(|resources| resources.finality);
+    let finality = resources.and_then(|resources| resources.finality_latency);
     let reads = resources.and_then(|resources| resources.read_load);
     [
         resources.map(|resources| resources.cpu_percent.into()),
@@ -138,7 +141,7 @@ fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
         Some(beat.tx_pool_size.saturating_sub(beat.tx_pool_queued) as u64),
         finality.map(|finality| finality.p50_ms.into()),
         finality.map(|finality| finality.p99_ms.into()),
-        resources.map(|_| reads.map_or(0, |reads| reads.per_second.into())),
+        resources.map(|_| reads.map_or(0, |reads| reads.calls_per_second.into())),
         reads.map(|reads| reads.p99_ms.into()),
     ]
 }
@@ -223,7 +226,7 @@ impl Samples {
     /// Returns the series of the chain and of the `wanted` nodes, by default of those that are available first.
     pub(crate) fn shown(
         &self,
-        at: Moment,
+        at: ClockReadings,
         range: SampleTimeRange,
         wanted: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
@@ -276,7 +279,7 @@ impl Samples {
                 blocks_per_second: of_chain(0).map(per_second).collect(),
                 transactions_per_second: of_chain(1).map(per_second).collect(),
                 min_voting_validators: of_chain(2).collect(),
-                longest_wait_ms: of_chain(3).collect(),
+                longest_wait_for_block_ms: of_chain(3).collect(),
                 base_fee_wei: of_chain(4).zip(of_chain(5)).map(base_fee).collect(),
             },
             nodes: chosen.map(of_node).collect(),

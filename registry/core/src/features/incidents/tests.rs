@@ -4,16 +4,16 @@ use IncidentStage::{Detected, QuorumLost, Seated, Started, Synced, Voting};
 use axolotl_common::{
     ChainId, Epoch, Height,
     recovery::{Ballot, RegistryStart, StartId},
-    registry_api::{Incident, NodeSymptom, Resolution, RuntimeInfo, SymptomCode},
+    registry_api::{Incident, NodeVotingFault, Resolution, RuntimeInfo, VotingFaultCode},
 };
 
 use super::{timeline::MAX_STEPS, *};
 use crate::{
     Now,
     types::{
-        effect::{EffectCollector, Moment},
+        effect::{ClockReadings, EffectCollector},
         instance::CrashCause,
-        milestone::{DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone},
+        milestone::{RecoveryBallotReason, RecoveryMilestone, RecoveryRecordAckCounts},
         plan::{PlanWaitReason, SpawnReason},
         reason::{DeliberateStop, NodeStateReason},
     },
@@ -88,20 +88,23 @@ fn ballot(why: RecoveryBallotReason) -> ClusterEvent {
         id,
     };
     ClusterEvent::Recovery(RecoveryMilestone::BallotOpened {
-        ballot: Ballot { start, attempt: 1 },
+        ballot: Ballot {
+            registry_start: start,
+            attempt: 1,
+        },
         seal_through_epoch: Epoch(0),
         why,
     })
 }
 
 fn signed() -> ClusterEvent {
-    ClusterEvent::Recovery(RecoveryMilestone::RecordSigned(DraftStagingProgress {
+    ClusterEvent::Recovery(RecoveryMilestone::RecordSigned(RecoveryRecordAckCounts {
         epoch: Epoch(1),
         new_validators: 4,
-        new_validators_staged: 4,
-        new_validators_needed: 3,
-        old_validators_staged: 2,
-        old_validators_needed: 2,
+        acks_from_new_validators: 4,
+        acks_needed_from_new_validators: 3,
+        acks_from_old_validators: 2,
+        acks_needed_from_old_validators: 2,
     }))
 }
 
@@ -130,7 +133,7 @@ impl Log {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
-            let mut out = EffectCollector::new(Moment { now, wall_ms }, 2 * self.second);
+            let mut out = EffectCollector::new(ClockReadings { now, wall_ms }, 2 * self.second);
             out.event(&occurrence);
             let event = out.events().next().unwrap().clone();
             self.counts.extend(self.incidents.follow(&event));
@@ -231,7 +234,7 @@ fn each_way_of_healing_is_one_incident() {
         assert_eq!(steps(&incident), expected, "{resolution:?}");
         assert_eq!(incident.resolution, Some(resolution));
         assert_eq!(incident.duration_ms, Some(1_000 * (log.second - 1)));
-        assert_eq!((incident.id, incident.nodes), (3, vec![node(3)]));
+        assert_eq!((incident.id, incident.failed_nodes), (3, vec![node(3)]));
     }
 }
 
@@ -262,7 +265,10 @@ fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
         opening_event_id: 3,
         longest_wait_ms: Some(80),
     }]);
-    assert_eq!(log.only().impact.unwrap().longest_wait_ms, Some(80));
+    assert_eq!(
+        log.only().impact.unwrap().longest_wait_for_block_ms,
+        Some(80)
+    );
     log.extend([exited(3), added(5, 3), spawned(5)]);
     let open = log.only();
     assert_eq!((open.resolution, open.impact), (None, None));
@@ -358,11 +364,11 @@ fn a_quorum_that_returns_is_no_recovery() {
 
 #[test]
 fn faults_of_a_running_validator_open_one() {
-    let symptom = || NodeSymptom {
-        code: SymptomCode::NotVoting,
-        text: String::new(),
+    let symptom = || NodeVotingFault {
+        code: VotingFaultCode::NotVoting,
+        description: String::new(),
         last_vote_age_ms: 0,
-        height: Height(1),
+        last_vote_or_equivocation_height: Height(1),
         reporters: Vec::new(),
     };
     let runtime = || RuntimeInfo::Process { pid: 1 };
@@ -403,7 +409,7 @@ fn the_log_of_an_earlier_release_has_none() {
     assert_eq!((log.shown(), log.incidents.awaited()), (vec![], vec![]));
     log.detects = true;
     log.extend([exited(4), exited(5)]);
-    assert_eq!(log.only().nodes, [node(5)]);
+    assert_eq!(log.only().failed_nodes, [node(5)]);
 }
 
 #[test]

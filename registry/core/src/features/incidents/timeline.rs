@@ -244,7 +244,7 @@ impl Timeline {
 
     pub(super) fn measured(&mut self, longest_wait_ms: Wait) {
         self.impact = Some(ClientImpact {
-            longest_wait_ms,
+            longest_wait_for_block_ms: longest_wait_ms,
             covers_whole_incident: true,
         });
     }
@@ -282,7 +282,7 @@ impl Timeline {
         Incident {
             id: self.id,
             cause: self.cause.clone(),
-            nodes: self.nodes.clone(),
+            failed_nodes: self.nodes.clone(),
             replacement_nodes: self
                 .successors
                 .iter()

@@ -69,7 +69,9 @@ impl Waits {
         let is_recent = |at: u64| wall_ms.abs_diff(at) <= KEPT_MS;
         self.runs.retain(|_, run| is_recent(run.last_ms));
         let before = self.runs.remove(&beat.node_id);
-        let Some(report) = beat.commits else { return };
+        let Some(report) = beat.commit_stats else {
+            return;
+        };
         let previous = (beat.incarnation, beat.sequence_number.saturating_sub(1));
         let (first_ms, mut entries) = match before {
             Some(run) if run.position == previous => (run.first_ms, run.entries),
@@ -79,12 +81,12 @@ impl Waits {
         match entries.back_mut() {
             Some(entry) if wall_ms.abs_diff(entry.first_ms) < MERGE_MS => {
                 entry.last_ms = wall_ms;
-                entry.wait = entry.wait.max(report.longest_wait_ms);
+                entry.wait = entry.wait.max(report.longest_wait_for_block_ms);
             }
             _ => entries.push_back(Entry {
                 first_ms: wall_ms,
                 last_ms: wall_ms,
-                wait: report.longest_wait_ms,
+                wait: report.longest_wait_for_block_ms,
             }),
         }
         if entries.len() > MAX_ENTRIES {

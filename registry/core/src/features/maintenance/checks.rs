@@ -192,7 +192,7 @@ impl ZoneCheck<'_> {
         // One that was requested during the maintenance waits for its end.
         let upgrades = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
             rollout.turn.is_some()
-                || (rollout.phase.is_active() && observed.cordon.as_ref().is_none())
+                || (rollout.phase.is_active() && observed.zone_cordon.as_ref().is_none())
         });
         if upgrades {
             return Err(blocked(&MaintenanceWait::UpgradeUnderWay));
@@ -314,7 +314,9 @@ impl ZoneCheck<'_> {
 
     fn change_delay_s(&self) -> u64 {
         let chain = self.cluster.kernel.membership.chain();
-        chain.map_or(0, |chain| chain.document.axolotl().change_delay().as_secs())
+        chain.map_or(0, |chain| {
+            chain.genesis_document.axolotl().change_delay().as_secs()
+        })
     }
 
     fn health(&self, node: &Node) -> Option<NodeState> {

@@ -21,7 +21,7 @@ use crate::{
 
 /// Whether only an archive may take this seat: without it, a managed node is removed in the end.
 fn needs_archive(observed: &ObservedCluster, seat: &Seat) -> bool {
-    seat.instance.is_some() && observed.archive_nodes.contains(&seat.member.node_id)
+    seat.instance_label.is_some() && observed.archive_nodes.contains(&seat.member.node_id)
 }
 
 /// Returns the seats of a zone in the order in which they leave, each with a spare elsewhere if one is left. The leader leaves
@@ -77,7 +77,7 @@ pub(crate) fn movable(observed: &ObservedCluster, zone: &Zone, additions: usize)
 
 /// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
 pub(crate) fn next_move(observed: &ObservedCluster) -> Option<(&Seat, &Member)> {
-    let cordon = observed.cordon.as_ref().filter(|cordon| {
+    let cordon = observed.zone_cordon.as_ref().filter(|cordon| {
         cordon.moves_seats_out && observed.recovery.is_none() && !observed.awaits_approval()
     })?;
     let mut pairs = successors(observed, &cordon.zone).into_iter();

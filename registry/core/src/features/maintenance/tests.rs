@@ -159,7 +159,7 @@ fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
         let status = site.status();
         assert!(status.consensus_possible);
         assert_eq!(status.warnings, []);
-        assert_eq!(status.readiness.healing_blocked_by, []);
+        assert_eq!(status.healing_readiness.healing_blocked_by, []);
 
         assert_eq!(end(&mut site, machine), "maintenance_ending");
         assert!(settle(&mut site).is_empty(), "the machine is still booting");
@@ -334,7 +334,11 @@ fn seats_move_back_before_the_maintenance_ends() {
 
 fn endorse(site: &mut Site<'_>, node: u8, owner: u8) {
     let chain = site.core().state().membership.chain().unwrap();
-    let signed = Endorsement::new(&chain.document.chain(), &member(node), &key(100 + owner));
+    let signed = Endorsement::new(
+        &chain.genesis_document.chain(),
+        &member(node),
+        &key(100 + owner),
+    );
     site.input(|core, at| {
         core.governance()
             .endorse(at, EndorsementRequest::Endorse(signed))

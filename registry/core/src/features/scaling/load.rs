@@ -21,13 +21,13 @@ fn reads_of(node: &Node) -> u32 {
     let beat = node.volatile.last_heartbeat.as_ref();
     let resources = beat.and_then(|(_, beat)| beat.resources);
     let reads = resources.and_then(|resources| resources.read_load);
-    reads.map_or(0, |reads| reads.per_second)
+    reads.map_or(0, |reads| reads.calls_per_second)
 }
 
 /// Returns the observers that this registry started, and how many there are to be.
 pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> ObserverFleet {
     let managed = cluster.kernel.fleet.managed().values();
-    let present = managed.filter(|managed| managed.record.observer && managed.should_run());
+    let present = managed.filter(|managed| managed.record.is_observer && managed.should_run());
     let observer = |managed: &ManagedNode| {
         let label = &managed.record.label;
         let node = cluster.kernel.nodes.node_run_by(label);
@@ -66,7 +66,7 @@ pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<
         let resources = beat.and_then(|(_, beat)| beat.resources);
         let own = match target {
             LoadTarget::ReadsPerSecond(_) => reads_of(node),
-            LoadTarget::CpuPercent(_) if !node.record.observer => 0,
+            LoadTarget::CpuPercent(_) if !node.record.is_observer => 0,
             LoadTarget::CpuPercent(_) => resources.map_or(0, |resources| resources.cpu_percent),
         };
         load = Some(load.unwrap_or(0_u64).saturating_add(own.into()));

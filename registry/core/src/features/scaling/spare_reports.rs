@@ -42,16 +42,18 @@ fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> O
     if !state.rules.nodes_share_disk || state.rules.spare_nodes == 0 {
         return None;
     }
-    let managed = seats.iter().filter(|seat| seat.instance.is_some());
+    let managed = seats.iter().filter(|seat| seat.instance_label.is_some());
     let reports = managed.filter_map(|seat| {
         let node = state.nodes.by_key(&seat.member.public_key)?;
         node.volatile.last_heartbeat.as_ref()?.1.resources
     });
     // Some file systems report no size at all.
     let mut reports: Vec<_> = reports.filter(|one| one.disk_total_bytes > 0).collect();
-    reports.sort_by_key(|one| one.data_bytes);
+    reports.sort_by_key(|one| one.data_directory_bytes);
     let typical = reports.get(reports.len().saturating_sub(1) / 2)?;
-    let copies = typical.disk_free_bytes.checked_div(typical.data_bytes)?;
+    let copies = typical
+        .disk_free_bytes
+        .checked_div(typical.data_directory_bytes)?;
     let joining = candidates
         .iter()
         .filter(|one| one.stage != CandidateStage::Ready);
@@ -66,7 +68,7 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
         let loops = candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
         let beat = node.volatile.last_heartbeat.as_ref().filter(|_| !loops);
         let copies = beat.is_some_and(|(_, beat)| {
-            matches!(beat.catching_up, Some(CatchUpProgress::State { .. }))
+            matches!(beat.catch_up_progress, Some(CatchUpProgress::State { .. }))
         });
         let managed = state.fleet.managed_of(&node.record);
         let awaits_runtime = managed.is_some_and(|managed| {

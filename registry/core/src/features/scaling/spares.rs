@@ -107,9 +107,9 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     };
     // Spares in a reserved zone return, and each validator that leaves its seat there becomes one.
     let reserved = observed
-        .cordon
+        .zone_cordon
         .as_ref()
-        .map_or(0, |hold| hold.excused_spare_count);
+        .map_or(0, |hold| hold.spares_returning_with_zone);
     let have = have + reserved + cordon::seats_to_move(observed);
     if have >= wanted || !view.check_permit(AutomaticOperation::AddSpare, plan) {
         return;
@@ -144,7 +144,8 @@ fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let PlanContext {
         desired, observed, ..
     } = view;
-    let votes = |seat: &Seat| seat.has_recent_report && seat.condition == ValidatorCondition::Live;
+    let votes =
+        |seat: &Seat| seat.was_recently_heard_from && seat.condition == ValidatorCondition::Live;
     let is_at_rest = observed.pending_change.is_none()
         && may_rebalance(desired, observed, limits)
         && plan
@@ -242,7 +243,7 @@ fn displaced_by<'a>(
         let neighbours = occupancy.staying_in(seat.zone.as_ref());
         (
             neighbours,
-            seat.instance.is_some(),
+            seat.instance_label.is_some(),
             !seat.is_leader,
             seat.node_number,
         )

@@ -111,7 +111,7 @@ fn has_quorum_with(state: &KernelState, label: &NodeId, now: Now) -> bool {
             .iter()
             .filter_map(|member| state.nodes.by_key(&member.public_key));
         let voters = nodes.filter(|node| {
-            node.record.instance.as_ref() == Some(label)
+            node.record.instance_label.as_ref() == Some(label)
                 || report(state, node, now).is_some_and(|beat| beat.voting)
         });
         voters.count() >= chain.validators.quorum()
@@ -343,7 +343,10 @@ fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
             .volatile
             .last_heartbeat
             .as_ref()?;
-        let report = beat.votes.iter().find(|report| report.validator == *key)?;
+        let report = beat
+            .received_votes
+            .iter()
+            .find(|report| report.validator == *key)?;
         Some(at.saturating_sub(Duration::from_millis(report.last_vote_age_ms)))
     });
     let mut arrived: Vec<Now> = arrived.collect();
@@ -373,7 +376,7 @@ pub(crate) fn converted(state: &KernelState, upgrade: &Upgrade) -> Option<(NodeI
             .nodes
             .node_run_by(&record.label)?
             .record
-            .versions
+            .supported_versions
             .data_format;
         let is_newer = is_upgraded && found > upgrade.data_format;
         is_newer.then(|| (record.label.clone(), found))

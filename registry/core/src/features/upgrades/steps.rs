@@ -261,11 +261,11 @@ impl Upgrader<'_> {
             _ => {
                 let versions = self.cluster.kernel.nodes.all().values().filter_map(|node| {
                     self.cluster.kernel.fleet.managed_of(&node.record)?;
-                    Some(node.record.versions)
+                    Some(node.record.supported_versions)
                 });
                 let versions: Vec<SupportedVersions> = versions.collect();
                 let formats = versions.iter().map(|versions| versions.data_format);
-                let forks = versions.iter().map(|versions| versions.fork);
+                let forks = versions.iter().map(|versions| versions.newest_fork);
                 let params = versions
                     .iter()
                     .map(|versions| versions.newest_params_version);

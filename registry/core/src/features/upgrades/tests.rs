@@ -37,7 +37,11 @@ fn one_node_after_the_other_and_the_leader_last() {
     assert_eq!(network.least_voting, 3);
     let shown = network.status().upgrade.unwrap();
     assert_eq!(
-        (shown.upgraded_count, shown.managed_node_count, shown.node),
+        (
+            shown.upgraded_count,
+            shown.managed_node_count,
+            shown.node_being_upgraded
+        ),
         (4, 4, None)
     );
     // The next upgrade goes back to this one if it fails.
@@ -128,7 +132,13 @@ fn parameters_change_between_releases_that_know_them() {
     assert_eq!(code(network.set_gas_limit(gas, Some(100_000))), signed);
     network.carry();
     assert_eq!(
-        network.status().params.unwrap().next.unwrap().height,
+        network
+            .status()
+            .params
+            .unwrap()
+            .scheduled_params
+            .unwrap()
+            .activation_height,
         Height(100_000)
     );
     assert_eq!(code(network.set_gas_limit(None, None)), signed);
@@ -137,7 +147,10 @@ fn parameters_change_between_releases_that_know_them() {
     network.carry();
     network.restart_registry();
     let params = network.status().params.unwrap();
-    assert_eq!((Some(params.in_force.gas_limit), params.next), (gas, None));
+    assert_eq!(
+        (Some(params.in_force.gas_limit), params.scheduled_params),
+        (gas, None)
+    );
     assert_eq!(params.warnings[0].code, "slow_blocks");
     assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
 }
@@ -151,7 +164,13 @@ fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels(
     network
         .set_gas_limit(Some(30_000_000), Some(100_000))
         .unwrap();
-    let first = network.status().params.unwrap().pending.unwrap().epoch;
+    let first = network
+        .status()
+        .params
+        .unwrap()
+        .pending_record
+        .unwrap()
+        .epoch;
     network.run(LONG, |network| {
         network.phase() == Some(UpgradePhase::Completed)
     });
@@ -161,8 +180,8 @@ fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels(
     network.carry_epoch(first);
     network.pass();
     let params = network.status().params.unwrap();
-    assert!(params.next.is_some());
-    assert_eq!(params.pending.unwrap().change, ParamsChange::Cancel);
+    assert!(params.scheduled_params.is_some());
+    assert_eq!(params.pending_record.unwrap().change, ParamsChange::Cancel);
 }
 
 #[test]
@@ -230,7 +249,7 @@ fn an_operator_pauses_resumes_and_aborts() {
     }
     let shown = network.status().upgrade.unwrap();
     assert_eq!(
-        (shown.upgraded_count, shown.node),
+        (shown.upgraded_count, shown.node_being_upgraded),
         (2, None),
         "the turn was ended"
     );
@@ -313,8 +332,8 @@ fn a_change_is_in_force_once_every_node_has_it() {
         let status = network.status();
         assert_eq!(
             (
-                status.proposals[0].state,
-                status.readiness.nodes_behind_on_epoch
+                status.governance_proposals[0].state,
+                status.healing_readiness.nodes_behind_on_epoch
             ),
             (state, Vec::from_iter(slow.map(NodeId::numbered)))
         );
@@ -331,7 +350,13 @@ fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
     network.silence(4);
     (0..100).for_each(|_| network.pass());
     let status = network.status();
-    let advice = status.readiness.halted.unwrap().advice.unwrap().message;
+    let advice = status
+        .healing_readiness
+        .chain_halt
+        .unwrap()
+        .advice
+        .unwrap()
+        .message;
     assert!(
         advice.starts_with("the disk of node3 and node4 is full"),
         "{advice}"

@@ -145,7 +145,7 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
 
 /// Whether a validator runs as this instance.
 fn runs_as(seat: &Seat, label: &NodeId) -> bool {
-    seat.instance.as_ref() == Some(label)
+    seat.instance_label.as_ref() == Some(label)
 }
 
 /// What the restart of an instance costs the chain; the least comes first.
@@ -229,7 +229,7 @@ fn hold(
         heard.is_some_and(|at| observed.rules.is_recent(at, view.now))
     };
     let absent = observed.seats.iter().find(|seat| {
-        let votes = seat.has_recent_report && seat.condition.is_voting();
+        let votes = seat.was_recently_heard_from && seat.condition.is_voting();
         match runs_as(seat, &place.label) {
             // Only what it reports after its restart can prove it. On its way back it has its turn whatever it reports.
             true => rollout.turn.is_none() && !is_heard(seat),
@@ -244,7 +244,7 @@ fn hold(
     let (n, quorum) = (observed.seats.len(), observed.current_quorum());
     let votes = |seat: &&Seat| {
         let may_vote = seat.condition.is_voting() || seat.is_catching_up;
-        !runs_as(seat, &place.label) && seat.has_recent_report && may_vote
+        !runs_as(seat, &place.label) && seat.was_recently_heard_from && may_vote
     };
     let voting = observed.seats.iter().filter(votes).count();
     let stops = voting < quorum && !rollout.allow_stop;

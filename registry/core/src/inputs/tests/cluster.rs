@@ -32,7 +32,7 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn input<T>(
         &mut self,
-        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
     ) -> T {
         let events = &mut self.events;
         let logged = |core: &mut Core, at| {

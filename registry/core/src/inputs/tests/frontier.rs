@@ -3,7 +3,8 @@
 use axolotl_common::{
     ApprovableDecision, Approval, Epoch, Frontier, Height, OfflineKeys,
     registry_api::{
-        ArchiveEnd, ArchiveProgress, DisownRequest, FrontierRequest, FrontierResponse, Heartbeat,
+        ArchiverReport, BackupArchiveEnd, DisownTimelineRequest, FrontierRequest, FrontierResponse,
+        Heartbeat,
     },
 };
 use serde_json::json;
@@ -73,7 +74,7 @@ fn beat(site: &mut Site<'_>, signed: VerifiedCaller, epoch: u64) -> bool {
 fn ask(site: &mut Site<'_>, signed: VerifiedCaller) -> Result<FrontierResponse, CallRefusal> {
     let request = FrontierRequest {
         epoch: Epoch(0),
-        process: None,
+        starting_process_id: None,
     };
     site.input(|core, at| InputOutcome {
         effects: Vec::new(),
@@ -141,17 +142,17 @@ fn frontier_requests_are_rate_limited_per_key() {
 
 /// Lets the archiver report that the chain was restored elsewhere.
 fn archive_moves_on(site: &mut Site<'_>) {
-    let end = ArchiveEnd {
+    let end = BackupArchiveEnd {
         timeline: Epoch(0),
         certificate: None,
         frontier: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
-        validators: Vec::new(),
+        frontier_validators: Vec::new(),
         frontier_certificate: None,
-        diverges_at_height: None,
+        differs_from_nodes_at_height: None,
     };
-    let progress = ArchiveProgress {
+    let progress = ArchiverReport {
         archive_end: Some(end),
-        ..ArchiveProgress::default()
+        ..ArchiverReport::default()
     };
     site.input(|core, at| core.backups().report_archive_progress(at, progress));
     site.pass(5);
@@ -183,18 +184,18 @@ fn a_restarted_registry_holds_validators_back_until_it_has_read_its_archive() {
     assert!(
         ask(&mut site, signed(1, FRESH))
             .unwrap()
-            .must_keep_holding_votes
+            .is_still_ordered_not_to_vote
     );
 
-    let progress = ArchiveProgress {
+    let progress = ArchiverReport {
         archive_end: Some(serde_json::from_value(json!({ "timeline": 0 })).unwrap()),
-        ..ArchiveProgress::default()
+        ..ArchiverReport::default()
     };
     site.input(|core, at| core.backups().report_archive_progress(at, progress));
     assert!(
         !ask(&mut site, signed(1, FRESH))
             .unwrap()
-            .must_keep_holding_votes
+            .is_still_ordered_not_to_vote
     );
 }
 
@@ -204,7 +205,7 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
     let mut site = Site::start_with(&mut disk, settings, &[1, 2, 3, 4]);
     archive_moves_on(&mut site);
     let chain = site.core().state().membership.chain().unwrap().clone();
-    let reference = chain.document.chain();
+    let reference = chain.genesis_document.chain();
 
     let disown = |epoch, timeline| ApprovableDecision::Disown {
         epoch_in_force: Epoch(epoch),
@@ -229,7 +230,7 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
         let is_forced = authorities.accepts_loss(&reference, &chain.validators, &approvals);
         assert_eq!(is_forced, forces, "{decision:?}");
 
-        let request = DisownRequest {
+        let request = DisownTimelineRequest {
             timeline: LATER,
             approvals,
         };

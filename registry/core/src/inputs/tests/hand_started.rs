@@ -62,7 +62,7 @@ impl<'a> Site<'a> {
 
     pub(crate) fn input<T>(
         &mut self,
-        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
+        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
     ) -> T {
         self.life.input(input).unwrap()
     }
@@ -115,7 +115,7 @@ impl<'a> Site<'a> {
             node_id: label(node),
             directive_number: 1,
             refusal: None,
-            recovery: Some(Box::new(recovery)),
+            recovery_answer: Some(Box::new(recovery)),
         };
         let signed = self.signed(node);
         self.input(|core, at| core.nodes().answer_directive(at, signed, answer))

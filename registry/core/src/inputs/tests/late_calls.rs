@@ -46,13 +46,13 @@ fn instance(number: u64, generation: u64) -> ListedInstance {
         instance: Instance {
             node: node(number),
             spawn_attempt: generation,
-            info: RuntimeInfo::Process { pid: 1 },
+            runtime_info: RuntimeInfo::Process { pid: 1 },
             runtime_handle: format!("{number}/{generation}"),
             public_rpc_url: None,
             machine: None,
         },
-        origin: InstanceOrigin::Registry,
-        ended: None,
+        created_by: InstanceOrigin::Registry,
+        exit: None,
     }
 }
 
@@ -84,10 +84,10 @@ fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
     for (removing, candidates) in [(None, 1), (Some(RemovalReason::Surplus), 0)] {
         let (mut disk, mut machine) = formed();
         let record = StoredManagedNode {
-            removing,
+            removal_reason: removing,
             ..StoredManagedNode::new(5, InstanceOrigin::Registry)
         };
-        disk.stored.managed.insert(node(5), record);
+        disk.stored.managed_nodes.insert(node(5), record);
         machine.push(instance(5, 1));
         let mut life = successor(&mut disk, &machine);
         life.register(5).unwrap();
@@ -106,7 +106,10 @@ fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
     let mut life = successor(&mut disk, &machine);
     for number in [1, 2] {
         assert_eq!(begin(&mut life, remove(number)), None, "node{number}");
-        assert_eq!(life.disk.stored.managed[&node(number)].removing, None);
+        assert_eq!(
+            life.disk.stored.managed_nodes[&node(number)].removal_reason,
+            None
+        );
     }
 }
 
@@ -176,7 +179,11 @@ fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_rete
     disk.stored.highest_node_number = 5;
     machine.push(instance(5, 1));
     let mut life = successor(&mut disk, &machine);
-    assert!(life.disk.stored.managed[&node(5)].removing.is_some());
+    assert!(
+        life.disk.stored.managed_nodes[&node(5)]
+            .removal_reason
+            .is_some()
+    );
     let expected = RuntimeCommand::Remove {
         node: node(5),
         instance_to_stop: Some(instance(5, 1).instance),
@@ -184,7 +191,7 @@ fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_rete
     assert_eq!(begin(&mut life, remove(5)), Some(expected));
     life.input(|core, at| core.runtime().removed(at, &node(5), true))
         .unwrap();
-    assert!(!disk.stored.managed.contains_key(&node(5)));
+    assert!(!disk.stored.managed_nodes.contains_key(&node(5)));
     assert_eq!(disk.stored.removed_nodes_kept_data[&node(5)], data);
 }
 

@@ -69,7 +69,7 @@ fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_i
         .membership
         .chain()
         .unwrap()
-        .document
+        .genesis_document
         .chain();
     let endorse = |number, signer| {
         EndorsementRequest::Endorse(Endorsement::new(&chain, &node(number), &key(signer)))
@@ -78,7 +78,7 @@ fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_i
         EndorsementRequest::Revoke(Revocation::new(&chain, key(number).public(), &key(signer)))
     };
     let forged = Endorsement {
-        owner: key(102).public(),
+        owner_key: key(102).public(),
         ..Endorsement::new(&chain, &node(5), &key(101))
     };
     let taken = Some(OwnershipCallRefusal::Taken { owner: name(2) });

@@ -108,6 +108,6 @@ fn a_record_that_is_signed_too_late_is_void() {
     life.input(|core, at| core.signing().add_signature(at, number, signature))
         .unwrap();
     assert!(!names_a_record(&sent_first(&mut life)));
-    assert_eq!(disk.stored.epoch.pending, None);
+    assert_eq!(disk.stored.epoch_state.pending, None);
     assert!(!disk.stored.epoch_records[&number].signature.is_missing());
 }

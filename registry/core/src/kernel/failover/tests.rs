@@ -10,14 +10,14 @@ fn position(last_write: Revision) -> StorePosition {
     StorePosition {
         etcd_cluster_id: 7,
         created_ms: 100,
-        last_write,
+        last_write_revision: last_write,
         has_chain: true,
     }
 }
 
 /// Returns a witness after reads, each with its second and the revision that it found.
-fn after(reads: &[(u64, Revision)]) -> StoreWitness {
-    let mut witness = StoreWitness::default();
+fn after(reads: &[(u64, Revision)]) -> StoreRollbackWitness {
+    let mut witness = StoreRollbackWitness::default();
     for (second, revision) in reads {
         let at = second * 1_000;
         witness.observe(position(*revision), at..at).unwrap();
@@ -67,7 +67,7 @@ fn the_lease_is_not_trusted_after_a_slow_request_or_a_clock_that_jumps_back() {
         (0..1, 2..60_000),
         (60_000..60_001, 0..1),
     ] {
-        let mut witness = StoreWitness::default();
+        let mut witness = StoreRollbackWitness::default();
         witness.observe(position(5), first.clone()).unwrap();
         witness.observe(position(9), second).unwrap();
         assert!(!witness.trusts_lease(), "{first:?}");
@@ -127,7 +127,7 @@ fn a_replica_accepts_a_store_moved_to_another_etcd_cluster_but_distrusts_its_lea
 
 #[test]
 fn a_replica_campaigns_without_delay_if_the_store_has_no_chain() {
-    let mut witness = StoreWitness::default();
+    let mut witness = StoreRollbackWitness::default();
     let empty = StorePosition {
         has_chain: false,
         ..position(1)
@@ -145,18 +145,18 @@ fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
     let idle = RecoveryBallotState::default();
     let open = idle.with_intent(RecoveryIntent {
         ballot: idle.next_ballot(start),
-        epoch: Epoch(0),
+        seal_through_epoch: Epoch(0),
         has_ordered_seal: true,
-        is_counting_unsealed: false,
-        trusts_survivors: false,
+        is_checking_for_unsealed_quorum: false,
+        assumes_honest_survivors: false,
         accepts_block_loss: false,
-        take_over: false,
+        is_takeover: false,
     });
     let (new, watching) = (after(&[(0, 5)]), after(&[(0, 5), (1, 6)]));
     assert_eq!(watching.suspend_recovery(&open), None);
     assert_eq!(new.suspend_recovery(&idle), None);
     let suspended = RecoveryBallotState {
-        provenance: StoreProvenance::Restored,
+        store_provenance: StoreProvenance::Restored,
         ..open.clone()
     };
     assert_eq!(
@@ -170,5 +170,8 @@ fn a_replicas_record_of_what_it_last_saw_in_etcd_keeps_its_json_format() {
     let text = r#"{"highest":{"cluster":7,"created_ms":100,"last_write":6,"has_chain":true},"asked_ms":1000,"saw_write":true}"#;
     let witness = after(&[(0, 5), (1, 6)]);
     assert_eq!(serde_json::to_string(&witness).unwrap(), text);
-    assert_eq!(serde_json::from_str::<StoreWitness>(text).unwrap(), witness);
+    assert_eq!(
+        serde_json::from_str::<StoreRollbackWitness>(text).unwrap(),
+        witness
+    );
 }

@@ -59,7 +59,7 @@ pub struct RestartBackoff {
     next_start_at: Option<Now>,
     healthy_since: Option<Now>,
     /// How many consecutive starts failed for a reason outside the node, and the last such reason.
-    refused_instance_starts: Option<(u32, Notice)>,
+    refused_starts_and_last_reason: Option<(u32, Notice)>,
 }
 
 impl RestartBackoff {
@@ -100,7 +100,7 @@ impl RestartBackoff {
         self.healthy_since = None;
 
         // The node has run, so the runtime no longer refuses to start it.
-        self.refused_instance_starts = None;
+        self.refused_starts_and_last_reason = None;
 
         self.recent_crash_times.push_back(now);
         if self.recent_crash_times.len() > CRASH_LOOP_THRESHOLD {
@@ -113,26 +113,26 @@ impl RestartBackoff {
     /// A refusal does not count as a crash.
     pub fn note_refusal(&mut self, now: Now, urgency: RestartUrgency, fault: Notice) -> Duration {
         let earlier_refusals = self
-            .refused_instance_starts
+            .refused_starts_and_last_reason
             .as_ref()
             .map_or(0, |(count, _)| *count);
         let delay = urgency.delay(earlier_refusals);
 
-        self.refused_instance_starts = Some((earlier_refusals.saturating_add(1), fault));
+        self.refused_starts_and_last_reason = Some((earlier_refusals.saturating_add(1), fault));
         self.next_start_at = Some(now + delay);
         delay
     }
 
     /// Returns why the runtime refused to start the node, unless the node has run since.
     pub fn refusal(&self) -> Option<&Notice> {
-        self.refused_instance_starts
+        self.refused_starts_and_last_reason
             .as_ref()
             .map(|(_, fault)| fault)
     }
 
     /// Returns whether the runtime has refused the node so often that another should be tried.
     pub fn is_refused_repeatedly(&self) -> bool {
-        self.refused_instance_starts
+        self.refused_starts_and_last_reason
             .as_ref()
             .is_some_and(|(count, _)| *count as usize >= CRASH_LOOP_THRESHOLD)
     }
@@ -140,7 +140,7 @@ impl RestartBackoff {
     /// Allows a start at once, and forgets the refused starts.
     pub fn allow_retry(&mut self) {
         self.next_start_at = None;
-        self.refused_instance_starts = None;
+        self.refused_starts_and_last_reason = None;
     }
 
     /// Records that the node was started.
@@ -152,7 +152,7 @@ impl RestartBackoff {
     pub fn note_health(&mut self, is_healthy: bool, now: Now) {
         if is_healthy {
             self.healthy_since.get_or_insert(now);
-            self.refused_instance_starts = None;
+            self.refused_starts_and_last_reason = None;
         } else {
             self.healthy_since = None;
         }

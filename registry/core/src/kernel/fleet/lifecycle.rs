@@ -108,14 +108,14 @@ pub struct ManagedNode {
     /// Whether an earlier registry process ordered the stop on record. That process may still call
     /// the runtime at any time, and a container keeps its token through restarts. So such an order
     /// stays on record until it has explained an exit.
-    pub(super) is_stop_order_inherited: bool,
+    pub(super) was_stop_ordered_by_earlier_run: bool,
     phase: InstancePhase,
 }
 
 impl ManagedNode {
     pub(super) fn new(record: StoredManagedNode) -> Self {
         Self {
-            is_stop_order_inherited: record.awaits_stop(),
+            was_stop_ordered_by_earlier_run: record.awaits_stop(),
             record,
             backoff: RestartBackoff::default(),
             has_data: false,
@@ -127,7 +127,7 @@ impl ManagedNode {
     /// current phase.
     pub(super) fn apply(&mut self, transition: InstanceTransition) {
         use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
-        let is_created_by_other_tool = self.record.origin == InstanceOrigin::External;
+        let is_created_by_other_tool = self.record.created_by == InstanceOrigin::External;
 
         self.phase = match (self.phase.clone(), transition) {
             // The runtime reports an instance as running even while it is blocked (unable to start)
@@ -210,11 +210,11 @@ impl ManagedNode {
 
     /// Returns who starts the node when it is not running.
     pub fn start_responsibility(&self) -> NodeStartResponsibility {
-        if self.record.removing.is_some() {
+        if self.record.removal_reason.is_some() {
             NodeStartResponsibility::Nobody
         } else if matches!(self.phase, InstancePhase::Absent(_)) {
             NodeStartResponsibility::CreatingTool
-        } else if self.record.stopped.is_some() {
+        } else if self.record.deliberate_stop.is_some() {
             NodeStartResponsibility::Operator
         } else {
             NodeStartResponsibility::Registry
@@ -225,7 +225,7 @@ impl ManagedNode {
     pub(crate) fn runtime_fact(&self) -> ProcessStatus {
         use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
 
-        match (&self.phase, self.record.stopped) {
+        match (&self.phase, self.record.deliberate_stop) {
             (
                 Running { since }
                 | Signalled {
@@ -343,8 +343,8 @@ impl ManagedNode {
         let should_run_on_machine = instance.machine.is_some() && self.should_run();
         should_run_on_machine.then_some(ListedInstance {
             instance,
-            origin: self.record.origin,
-            ended: None,
+            created_by: self.record.created_by,
+            exit: None,
         })
     }
 

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
     CommitCertificate, Epoch, Frontier, FrontierGap, Hash, Height, PublicKey,
-    registry_api::ArchiveEnd,
+    registry_api::BackupArchiveEnd,
 };
 
 use crate::{Now, kernel::membership::chain::TrackedChain, mutant};
@@ -24,9 +24,9 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct BackupArchiveReports {
     /// The last report about each archive, by the hash of its location. An archiver of release 0.5
     /// reports no location.
-    ends_by_location_hash: BTreeMap<Option<Hash>, ArchiveEnd>,
+    ends_by_location_hash: BTreeMap<Option<Hash>, BackupArchiveEnd>,
     /// Whether this registry runs an archiver for a chain that already exists.
-    expects_report: bool,
+    expects_archiver_report: bool,
     /// The operator's last request to disown a timeline. It is kept while an archive still ends on
     /// that timeline.
     timeline_disown_request: Option<(Epoch, TimelineDisownProgress)>,
@@ -47,14 +47,14 @@ impl BackupArchiveReports {
     /// archiver for a chain that already exists.
     pub(crate) fn new(expects_report: bool) -> Self {
         Self {
-            expects_report,
+            expects_archiver_report: expects_report,
             ..Self::default()
         }
     }
 
     /// Returns whether this registry runs an archiver, and no archiver has reported yet.
     pub(crate) fn lacks_first_report(&self) -> bool {
-        self.expects_report && self.ends_by_location_hash.is_empty()
+        self.expects_archiver_report && self.ends_by_location_hash.is_empty()
     }
 
     /// Returns whether starting nodes should still wait for the archiver's first report.
@@ -63,7 +63,7 @@ impl BackupArchiveReports {
     }
 
     /// Records where the archive at a location ends.
-    pub(crate) fn report(&mut self, location_hash: Option<Hash>, end: ArchiveEnd) {
+    pub(crate) fn report(&mut self, location_hash: Option<Hash>, end: BackupArchiveEnd) {
         if self.ends_by_location_hash.len() < MAX_ARCHIVES
             || self.ends_by_location_hash.contains_key(&location_hash)
         {
@@ -109,7 +109,7 @@ impl BackupArchiveReports {
     }
 
     /// Returns an archive that shows that the store's epoch has ended.
-    pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&ArchiveEnd> {
+    pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&BackupArchiveEnd> {
         self.ends_by_location_hash.values().find(|end| {
             has_passed(end, chain, chain.validators.epoch()) && !mutant!(LaterArchiveIgnored)
         })
@@ -119,7 +119,7 @@ impl BackupArchiveReports {
     pub(crate) fn fork_height(&self) -> Option<Height> {
         self.ends_by_location_hash
             .values()
-            .find_map(|end| end.diverges_at_height)
+            .find_map(|end| end.differs_from_nodes_at_height)
     }
 
     /// Returns the archived certificates that the registry passes on to a validator without
@@ -133,7 +133,7 @@ impl BackupArchiveReports {
         let ends = self
             .ends_by_location_hash
             .values()
-            .filter(|end| chain.has_named(key) || end.validators.contains(key));
+            .filter(|end| chain.has_named(key) || end.frontier_validators.contains(key));
 
         ends.flat_map(|end| {
             let is_of_later_epoch =
@@ -141,7 +141,7 @@ impl BackupArchiveReports {
 
             let near_store_epoch = end.certificate.as_ref().filter(|certificate| {
                 let is_on_same_timeline = end.timeline == chain.timeline();
-                end.diverges_at_height.is_some()
+                end.differs_from_nodes_at_height.is_some()
                     || (is_of_later_epoch(certificate) && is_on_same_timeline)
             });
             let at_frontier = end
@@ -156,7 +156,7 @@ impl BackupArchiveReports {
 
 /// Returns whether an archive shows that `epoch` of this site has ended, or that its timeline was
 /// abandoned.
-pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -> bool {
+pub(crate) fn has_passed(end: &BackupArchiveEnd, chain: &TrackedChain, epoch: Epoch) -> bool {
     let Some(archived) = end.frontier else {
         return false;
     };

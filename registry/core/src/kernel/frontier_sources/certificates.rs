@@ -41,16 +41,16 @@ pub(crate) enum HeadContradiction {
 /// The highest certificate of the chain, and the end of each earlier epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct EpochCertificates {
-    highest: Option<HighestCertificate>,
-    /// Whether the store holds the current value of `highest`.
+    highest_certificate: Option<HighestCertificate>,
+    /// Whether the store holds the current value of `highest_certificate`.
     is_highest_stored: bool,
-    /// The earliest time at which `highest` may be written again.
+    /// The earliest time at which `highest_certificate` may be written again.
     next_write_at: Now,
-    epoch_ends: BTreeMap<Epoch, EpochEnd>,
+    epoch_end_certificates: BTreeMap<Epoch, EpochEnd>,
     /// Ended epochs whose last certificate is unconfirmed, each with the nodes that have answered.
-    unconfirmed_epoch_ends: BTreeMap<Epoch, BTreeSet<PublicKey>>,
+    responders_by_unconfirmed_end: BTreeMap<Epoch, BTreeSet<PublicKey>>,
     /// Every ended epoch below this one has been examined for an unconfirmed end.
-    examined_up_to: Epoch,
+    epoch_ends_examined_below: Epoch,
     /// Trusted nodes whose last heartbeat contradicts the chain.
     head_contradictions: BTreeMap<PublicKey, HeadContradiction>,
 }
@@ -61,30 +61,33 @@ impl EpochCertificates {
         epoch_ends: BTreeMap<Epoch, EpochEnd>,
     ) -> Self {
         Self {
-            highest,
+            highest_certificate: highest,
             is_highest_stored: true,
             next_write_at: Now::ZERO,
-            epoch_ends,
-            unconfirmed_epoch_ends: BTreeMap::new(),
-            examined_up_to: Epoch(0),
+            epoch_end_certificates: epoch_ends,
+            responders_by_unconfirmed_end: BTreeMap::new(),
+            epoch_ends_examined_below: Epoch(0),
             head_contradictions: BTreeMap::new(),
         }
     }
 
     /// Returns the highest certificate, unless an operator has given up its timeline.
     pub(crate) fn highest(&self, chain: &TrackedChain) -> Option<&CommitCertificate> {
-        let highest = self.highest.as_ref()?;
+        let highest = self.highest_certificate.as_ref()?;
         (highest.timeline_first_epoch == chain.timeline()).then_some(&highest.certificate)
     }
 
     /// Returns the highest known certificate of one epoch.
     pub(crate) fn highest_of_epoch(&self, epoch: Epoch) -> Option<&CommitCertificate> {
         let highest_if_in_epoch = self
-            .highest
+            .highest_certificate
             .iter()
             .map(|highest| &highest.certificate)
             .filter(|certificate| certificate.epoch == epoch);
-        let epoch_end = self.epoch_ends.get(&epoch).map(|end| &end.certificate);
+        let epoch_end = self
+            .epoch_end_certificates
+            .get(&epoch)
+            .map(|end| &end.certificate);
 
         highest_if_in_epoch
             .chain(epoch_end)
@@ -99,7 +102,7 @@ impl EpochCertificates {
         key: &PublicKey,
     ) -> Option<&CommitCertificate> {
         let ends_newest_first = self
-            .epoch_ends
+            .epoch_end_certificates
             .range(chain.timeline()..)
             .rev()
             .map(|(_, end)| &end.certificate);
@@ -112,7 +115,7 @@ impl EpochCertificates {
 
     /// Returns the epochs whose last certificate a node in `node_epoch` should send, newest first.
     pub(crate) fn ends_to_request_from(&self, key: &PublicKey, node_epoch: Epoch) -> Vec<Epoch> {
-        self.unconfirmed_epoch_ends
+        self.responders_by_unconfirmed_end
             .range(..node_epoch)
             .rev()
             .take(FrontierProofs::MAX)
@@ -153,18 +156,20 @@ impl EpochCertificates {
 
     /// Starts to ask for the last certificate of the epochs that have ended since the last call.
     pub(crate) fn track_ended_epochs(&mut self, chain: &TrackedChain) {
-        for (set, successor) in chain.ended_since(self.examined_up_to) {
+        for (set, successor) in chain.ended_since(self.epoch_ends_examined_below) {
             // If a recovery ended the epoch, its record proves the end without a certificate.
             let ended_by_block = successor.record.kind.is_planned();
             let is_end_confirmed = self
-                .epoch_ends
+                .epoch_end_certificates
                 .get(&set.epoch())
                 .is_some_and(|end| end.is_confirmed_last_block);
             if ended_by_block && !is_end_confirmed {
-                self.unconfirmed_epoch_ends.entry(set.epoch()).or_default();
+                self.responders_by_unconfirmed_end
+                    .entry(set.epoch())
+                    .or_default();
             }
         }
-        self.examined_up_to = chain.validators.epoch();
+        self.epoch_ends_examined_below = chain.validators.epoch();
     }
 
     /// Makes `certificate` the highest one if it is valid and higher. Then stores the highest
@@ -178,7 +183,7 @@ impl EpochCertificates {
         if let Some(certificate) = certificate
             && self.is_valid_and_higher(chain, &certificate)
         {
-            let replaced = self.highest.replace(HighestCertificate {
+            let replaced = self.highest_certificate.replace(HighestCertificate {
                 timeline_first_epoch: chain.timeline(),
                 certificate,
             });
@@ -188,7 +193,7 @@ impl EpochCertificates {
             // of that epoch, until the nodes report the epoch's actual last certificate.
             if let Some(HighestCertificate { certificate, .. }) = replaced
                 && certificate.epoch < chain.validators.epoch()
-                && !self.epoch_ends.contains_key(&certificate.epoch)
+                && !self.epoch_end_certificates.contains_key(&certificate.epoch)
             {
                 let provisional_end = EpochEnd {
                     certificate,
@@ -198,7 +203,7 @@ impl EpochCertificates {
             }
         }
 
-        if let Some(highest) = &self.highest
+        if let Some(highest) = &self.highest_certificate
             && !self.is_highest_stored
             && out.input_time.now >= self.next_write_at
             && !mutant!(CertificateNotStored)
@@ -217,7 +222,7 @@ impl EpochCertificates {
             .is_none_or(|highest| Frontier::from(certificate).is_beyond(&highest.into()));
         is_higher
             && certificate
-                .verify(&chain.document.chain(), &chain.validators)
+                .verify(&chain.genesis_document.chain(), &chain.validators)
                 .is_ok()
     }
 
@@ -231,7 +236,7 @@ impl EpochCertificates {
         out: &mut EffectCollector,
     ) {
         let epoch = reported.epoch;
-        let Some(responders) = self.unconfirmed_epoch_ends.get_mut(&epoch) else {
+        let Some(responders) = self.responders_by_unconfirmed_end.get_mut(&epoch) else {
             return;
         };
         if !chain.is_certified(&reported) {
@@ -241,7 +246,7 @@ impl EpochCertificates {
         responders.insert(key);
         let is_last = responders.len() >= chain.min_credible_reports(chain.validators.len());
         if is_last {
-            self.unconfirmed_epoch_ends.remove(&epoch);
+            self.responders_by_unconfirmed_end.remove(&epoch);
         }
 
         let certificate = match self.highest_of_epoch(epoch) {
@@ -252,7 +257,7 @@ impl EpochCertificates {
             certificate,
             is_confirmed_last_block: is_last,
         };
-        if self.epoch_ends.get(&epoch) != Some(&end) {
+        if self.epoch_end_certificates.get(&epoch) != Some(&end) {
             self.store_end(end, out);
         }
     }
@@ -261,7 +266,8 @@ impl EpochCertificates {
         if !mutant!(EpochEndsNotStored) {
             out.persist(StoreWrite::EpochEnd(end.clone()));
         }
-        self.epoch_ends.insert(end.certificate.epoch, end);
+        self.epoch_end_certificates
+            .insert(end.certificate.epoch, end);
     }
 
     /// Returns how a node's head contradicts what the registry knows about the head's epoch.
@@ -293,7 +299,7 @@ impl EpochCertificates {
         }
 
         let is_above_end_of_epoch = self
-            .epoch_ends
+            .epoch_end_certificates
             .get(&epoch)
             .is_some_and(|end| end.is_confirmed_last_block && head.height > end.certificate.height);
         let is_fork = recovery_below_head.is_some()

@@ -175,7 +175,7 @@ impl StateChangeAnnouncer<'_> {
         for old_record in expelled {
             let record = NodeRecord {
                 approval: SeatApproval::Revoked,
-                leaving: Some(DepartureKind::Delete),
+                requested_departure: Some(DepartureKind::Delete),
                 ..old_record.clone()
             };
             if record != old_record {
@@ -208,11 +208,11 @@ impl StateChangeAnnouncer<'_> {
     /// Records and reports a change of the consensus leader.
     fn announce_leader(&mut self) {
         let leader = find_leader(self.state, self.out.input_time.now);
-        if leader.as_ref() == self.state.conduct.leader() {
+        if leader.as_ref() == self.state.validator_conduct.leader() {
             return;
         }
 
-        self.state.conduct.set_leader(leader.clone());
+        self.state.validator_conduct.set_leader(leader.clone());
         if let Some(node) = leader {
             self.out.event(&ClusterEvent::Leads { node });
         }
@@ -233,7 +233,7 @@ pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
         .filter(|(_, heartbeat)| heartbeat.leader.is_some())
         .max_by_key(|(received_at, heartbeat)| (heartbeat.height, *received_at));
     if let Some((_, heartbeat)) = highest_report
-        && heartbeat.height > chain.document.origin().height()
+        && heartbeat.height > chain.genesis_document.origin().height()
     {
         return label_of(heartbeat.leader.as_ref()?);
     }
@@ -241,6 +241,6 @@ pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
     // No node reports a block. Keep the last known leader, or else take the first validator, which
     // proposes the first block after the genesis.
     let first_validator = chain.validators.members().first()?;
-    let last_known_leader = state.conduct.leader().cloned();
+    let last_known_leader = state.validator_conduct.leader().cloned();
     last_known_leader.or_else(|| label_of(&first_validator.public_key))
 }

@@ -76,11 +76,11 @@ fn endorse(
     endorsements: &mut Endorsements,
     endorsement: Endorsement,
 ) -> Result<ClusterEvent, OwnershipCallRefusal> {
-    let (ownership, owner) = find_owner(chain, &endorsement.owner)?;
-    if !endorsement.verify(&chain.document.chain()) {
+    let (ownership, owner) = find_owner(chain, &endorsement.owner_key)?;
+    if !endorsement.verify(&chain.genesis_document.chain()) {
         return Err(OwnershipCallRefusal::Signature);
     }
-    let node_key = endorsement.node;
+    let node_key = endorsement.node_key;
     if endorsements.is_revoked(owner, &node_key) || chain.bars(&node_key) {
         return Err(OwnershipCallRefusal::Revoked);
     }
@@ -91,7 +91,7 @@ fn endorse(
     let earlier_endorser = endorsements
         .endorsed
         .get(&node_key)
-        .and_then(|earlier| find_owner(chain, &earlier.owner).ok())
+        .and_then(|earlier| find_owner(chain, &earlier.owner_key).ok())
         .map(|(_, endorser)| &endorser.name);
     if let Some(current_owner) = seat_owner.or(earlier_endorser)
         && *current_owner != owner.name
@@ -105,8 +105,8 @@ fn endorse(
     let other_endorsed_keys: Vec<PublicKey> = endorsements
         .endorsed
         .values()
-        .filter(|other| other.owner == owner.key && other.node != node_key)
-        .map(|other| other.node)
+        .filter(|other| other.owner_key == owner.key && other.node_key != node_key)
+        .map(|other| other.node_key)
         .collect();
     if other_endorsed_keys.len() >= max_endorsements {
         // The owner is at its limit. Make room only by dropping the endorsement of a node that has
@@ -137,12 +137,12 @@ fn revoke(
     endorsements: &mut Endorsements,
     revocation: Revocation,
 ) -> Result<ClusterEvent, OwnershipCallRefusal> {
-    let (_, owner) = find_owner(chain, &revocation.owner)?;
-    if !revocation.verify(&chain.document.chain()) {
+    let (_, owner) = find_owner(chain, &revocation.owner_key)?;
+    if !revocation.verify(&chain.genesis_document.chain()) {
         return Err(OwnershipCallRefusal::Signature);
     }
 
-    let node_key = revocation.node;
+    let node_key = revocation.node_key;
     if !endorsements.is_revoked(owner, &node_key) {
         let revocation_count =
             owner.node_revocations.len() + endorsements.unrecorded_revocations(owner).count();
@@ -154,7 +154,7 @@ fn revoke(
         endorsements.revoked.push(revocation);
         endorsements
             .endorsed
-            .retain(|node, endorsement| *node != node_key || endorsement.owner != owner.key);
+            .retain(|node, endorsement| *node != node_key || endorsement.owner_key != owner.key);
     }
 
     Ok(ClusterEvent::EndorsementRevoked {
@@ -168,9 +168,9 @@ fn revoke(
 fn forget_obsolete(chain: &TrackedChain, endorsements: &mut Endorsements) {
     endorsements
         .endorsed
-        .retain(|_, endorsement| find_owner(chain, &endorsement.owner).is_ok());
+        .retain(|_, endorsement| find_owner(chain, &endorsement.owner_key).is_ok());
     endorsements.revoked.retain(|revocation| {
-        find_owner(chain, &revocation.owner)
-            .is_ok_and(|(_, owner)| !owner.has_revoked(&revocation.node))
+        find_owner(chain, &revocation.owner_key)
+            .is_ok_and(|(_, owner)| !owner.has_revoked(&revocation.node_key))
     });
 }

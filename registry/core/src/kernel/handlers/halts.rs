@@ -27,7 +27,7 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
         .iter()
         .filter_map(|member| state.nodes.by_key(&member.public_key))
         .filter(|node| {
-            node.volatile.last_heartbeat.is_some() || node.volatile.earlier_process_has_called
+            node.volatile.last_heartbeat.is_some() || node.volatile.has_exited_since_contact
         })
         .count();
 
@@ -52,19 +52,19 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
         .in_force
         .empty_block_interval_ms;
     let chain_threshold = chain
-        .document
+        .genesis_document
         .axolotl()
         .timing
         .halt_threshold(empty_block_interval_ms);
     let min_threshold = Duration::from_millis(empty_block_interval_ms) + timings.unhealthy_after;
 
-    let origin = chain.document.origin();
+    let origin = chain.genesis_document.origin();
     let reports = HeadReports {
-        origin,
+        genesis_height: origin,
         epoch: validators.epoch(),
         head,
-        validators_report_block: reported_head > origin.height(),
-        has_quorum_started: started_validators >= validators.quorum(),
+        is_head_reported_by_validators: reported_head > origin.height(),
+        has_quorum_contacted_registry: started_validators >= validators.quorum(),
         last_commit_age,
         heartbeat_interval: timings.heartbeat_interval,
         halt_threshold: chain_threshold.max(min_threshold),

@@ -121,7 +121,7 @@ impl RecoveryHandler<'_> {
                 Some(RecoveryProgress {
                     phase: status.phase,
                     summary: status.summary.clone(),
-                    locked_record_members: locked_members.unwrap_or_default(),
+                    members_of_record_in_locked_block: locked_members.unwrap_or_default(),
                 })
             }
             // Not every step of an open recovery sets a status, so keep the previous one.
@@ -129,20 +129,22 @@ impl RecoveryHandler<'_> {
             _ => None,
         };
 
-        let new_locked = recovering.as_ref().map(|new| &new.locked_record_members);
+        let new_locked = recovering
+            .as_ref()
+            .map(|new| &new.members_of_record_in_locked_block);
         let old_locked = self
             .state
             .recovery_in_progress
             .as_ref()
-            .map(|old| &old.locked_record_members);
+            .map(|old| &old.members_of_record_in_locked_block);
         if new_locked != old_locked {
             self.out.push(Effect::Replan);
         }
         self.state.recovery_in_progress = recovering;
 
-        let provenance = self.recovery.durable().ballot_state.provenance;
-        if self.state.provenance != provenance {
-            self.state.provenance = provenance;
+        let provenance = self.recovery.durable().ballot_state.store_provenance;
+        if self.state.store_provenance != provenance {
+            self.state.store_provenance = provenance;
             self.out.push(Effect::Replan);
         }
     }
@@ -219,7 +221,7 @@ impl RecoveryHandler<'_> {
                     .settings
                     .sign(&chain.bytes_to_sign(draft), (**draft).clone());
                 let signed = SignedRecord {
-                    acknowledgements: acknowledgements.clone(),
+                    draft_acknowledgements: acknowledgements.clone(),
                     approvals: self
                         .recovery
                         .durable()
@@ -300,7 +302,7 @@ impl RecoveryHandler<'_> {
         if let Some(own_start) = decision.new_registry_starts.last() {
             let wall_ms = self.out.input_time.wall_ms;
             let start_record = |start: &RegistryStart| StoredRegistryStart {
-                counter: start.start_number,
+                start_number: start.start_number,
                 id: start.id,
                 at_ms: if start == own_start { wall_ms } else { 0 },
             };
@@ -310,7 +312,7 @@ impl RecoveryHandler<'_> {
                     .iter()
                     .map(start_record)
                     .collect(),
-                ballot_state: decision.ballots.clone(),
+                ballot_state: decision.ballot_state.clone(),
             });
 
             let mut all_starts = self.recovery.durable().registry_starts.clone();
@@ -319,10 +321,10 @@ impl RecoveryHandler<'_> {
             self.recovery.take_over_as(all_starts);
         } else {
             self.out
-                .persist(StoreWrite::BallotState(decision.ballots.clone()));
+                .persist(StoreWrite::BallotState(decision.ballot_state.clone()));
         }
         self.recovery
-            .apply(&RecoveryWrite::Ballots(decision.ballots));
+            .apply(&RecoveryWrite::Ballots(decision.ballot_state));
 
         self.out.push(Effect::NotifyStreams);
         let event = ClusterEvent::Recovery(decision.milestone);
@@ -360,7 +362,7 @@ impl RecoveryHandler<'_> {
             };
             return Err(invalid("reason", fault).into());
         }
-        if report.peers.len() > MAX_REPORTED_PEERS {
+        if report.reachable_peers.len() > MAX_REPORTED_PEERS {
             let fault = RequestFieldFault::TooMany {
                 max: MAX_REPORTED_PEERS,
             };
@@ -369,11 +371,11 @@ impl RecoveryHandler<'_> {
 
         self.out.event(&ClusterEvent::NoBlocks {
             node: report.node_id.clone(),
-            undecided_height: report.height,
+            undecided_height: report.undecided_height,
             epoch: report.epoch,
             round: report.round,
             last_commit_age_ms: report.last_commit_age_ms,
-            reachable_peers: report.peers.len(),
+            reachable_peers: report.reachable_peers.len(),
             reason: report.reason.clone(),
         });
         self.out.push(Effect::Replan);
@@ -396,7 +398,7 @@ impl RecoveryHandler<'_> {
         };
 
         // Ask every node for a heartbeat now, because the last ones may be several seconds old.
-        self.recovery.on_stall_report(report.height, now);
+        self.recovery.on_stall_report(report.undecided_height, now);
         if self.recovery.try_reserve_probe(now) {
             self.state.nodes.probe(self.out);
         }

@@ -15,7 +15,7 @@ use crate::{
         state::KernelState,
     },
     types::{
-        effect::Moment,
+        effect::ClockReadings,
         refusal::{CallRefusal, RequestFieldFault},
     },
 };
@@ -64,7 +64,7 @@ pub(crate) fn heartbeat(
         state.fleet.note_join(true, now);
     }
 
-    let at = Moment { now, wall_ms };
+    let at = ClockReadings { now, wall_ms };
     state
         .nodes
         .record_heartbeat(at, heartbeat, is_caught_up, disk_context);
@@ -85,15 +85,15 @@ fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
         heartbeat.reachable_peers.len(),
         MAX_REPORTED_PEERS,
     )?;
-    check_length("votes", heartbeat.votes.len(), MAX_MEMBERS)?;
+    check_length("votes", heartbeat.received_votes.len(), MAX_MEMBERS)?;
     check_length(
         "proposal_faults",
-        heartbeat.proposal_faults.len(),
+        heartbeat.block_proposal_faults.len(),
         MAX_MEMBERS,
     )?;
 
     notices::check("unfit", heartbeat.unfit_reason.as_ref())?;
-    let proposal = heartbeat.proposal.as_ref();
+    let proposal = heartbeat.pending_governance_proposal.as_ref();
     notices::check(
         "proposal",
         proposal.and_then(|report| report.waits_for.as_ref()),
@@ -161,7 +161,7 @@ fn disk_context(
         has_bulk_fetching_node: nodes_on_disk
             .iter()
             .any(|node| node.volatile.is_bulk_fetching),
-        neighbour_bytes_per_day: is_shared.then_some(neighbour_growth),
+        other_nodes_bytes_per_day: is_shared.then_some(neighbour_growth),
     }
 }
 

@@ -144,17 +144,17 @@ impl InstanceHandler<'_> {
         } else {
             snapshot::zones_for_first_start(self.state, label, self.out.input_time.now)
         };
-        let cordon = self.state.feature_requests.cordon.as_ref();
+        let cordon = self.state.feature_requests.zone_cordon.as_ref();
 
         let spec = SpawnSpec {
             node: label.clone(),
             node_number: record.node_number,
             spawn_attempt: record.spawn_attempts,
             is_first_genesis_validator: record.is_first_genesis_validator,
-            observer: record.observer,
+            is_observer: record.is_observer,
             is_archive_node: record.is_archive_node,
             preferred_zones: zones,
-            home_machine,
+            machine_with_node_data: home_machine,
             zone_under_maintenance: cordon.map(|cordon| cordon.zone.clone()),
             program_path_or_image: record.last_started_release.clone(),
         };
@@ -181,7 +181,7 @@ impl InstanceHandler<'_> {
 
         let record = StoredManagedNode {
             is_archive_node: archive,
-            observer: matches!(need, SpawnReason::Observers { .. }),
+            is_observer: matches!(need, SpawnReason::Observers { .. }),
             ..StoredManagedNode::new(self.next_unused_number(), InstanceOrigin::Registry)
         };
         let node = record.label.clone();
@@ -219,7 +219,7 @@ impl InstanceHandler<'_> {
         let running = self.state.fleet.mark_stopping(label);
 
         // If the decision is already stored, only the command is repeated.
-        if record.removing.is_none() {
+        if record.removal_reason.is_none() {
             // A node that runs but has sent no heartbeat has failed to join. Record that failure,
             // so that the registry waits before it adds another node.
             let node = self.state.nodes.node_run_by(label);
@@ -233,7 +233,7 @@ impl InstanceHandler<'_> {
                 why: reason,
             });
             self.store_record(StoredManagedNode {
-                removing: Some(reason),
+                removal_reason: Some(reason),
                 ..record
             });
         }
@@ -291,7 +291,7 @@ impl InstanceHandler<'_> {
             node: record.label.clone(),
         });
         self.store_record(StoredManagedNode {
-            stopped: Some(DeliberateStop::Drained),
+            deliberate_stop: Some(DeliberateStop::Drained),
             ..record.clone()
         });
         self.state.fleet.mark_stopping(&record.label);
@@ -304,7 +304,7 @@ impl InstanceHandler<'_> {
         let Some(managed) = self.state.fleet.managed_with_token(label, token) else {
             return;
         };
-        if managed.record.removing.is_some() || self.state.fleet.is_shut_down() {
+        if managed.record.removal_reason.is_some() || self.state.fleet.is_shut_down() {
             return;
         }
 
@@ -374,7 +374,7 @@ impl InstanceHandler<'_> {
         if !self.state.fleet.managed().contains_key(&label) {
             // The store has no record of this instance. If a registry created it, leave it to the
             // next full listing of the runtime's instances, which decides whether to keep it.
-            if listed.origin == InstanceOrigin::Registry {
+            if listed.created_by == InstanceOrigin::Registry {
                 return;
             }
             self.manage_external_instance(&instance);
@@ -388,7 +388,8 @@ impl InstanceHandler<'_> {
             .note_running(instance, running_since, self.out);
         if was_started_by_hand && self.has_seat(&label) {
             let are_others_stopped = self.state.fleet.managed().iter().any(|(other, managed)| {
-                managed.record.stopped == Some(DeliberateStop::ByHand) && self.has_seat(other)
+                managed.record.deliberate_stop == Some(DeliberateStop::ByHand)
+                    && self.has_seat(other)
             });
             self.state
                 .fleet

@@ -25,9 +25,9 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct RuntimeListingMemory {
     /// Whether the runtime has listed its instances at least once.
-    pub(crate) has_listed: bool,
+    pub(crate) has_runtime_listed_instances: bool,
     /// The highest node number that the store had assigned when this process started.
-    pub(crate) highest_number_at_start: u64,
+    pub(crate) highest_node_number_at_start: u64,
     /// The nodes that were managed, or whose data was retained, when this process started. A
     /// delayed call of the previous registry process may still start them.
     nodes_known_at_start: BTreeSet<NodeId>,
@@ -36,28 +36,32 @@ pub(crate) struct RuntimeListingMemory {
     /// The nodes whose data the runtime holds, with or without an instance.
     pub(crate) nodes_with_data: BTreeSet<NodeId>,
     /// Whether the runtime creates the nodes of the genesis.
-    pub(crate) makes_genesis_nodes: bool,
+    pub(crate) runtime_creates_genesis_nodes: bool,
 }
 
 impl RuntimeListingMemory {
     /// Returns the state before the first listing.
     pub(crate) fn new(state: &KernelState) -> Self {
         let managed = state.fleet.managed().keys();
-        let removed_with_data = &state.feature_requests.removed_with_data;
+        let removed_with_data = &state.feature_requests.removed_instances_with_data;
         Self {
-            has_listed: false,
-            highest_number_at_start: state.highest_node_number(),
+            has_runtime_listed_instances: false,
+            highest_node_number_at_start: state.highest_node_number(),
             nodes_known_at_start: managed.chain(removed_with_data).cloned().collect(),
             unconfirmed_exits: BTreeSet::new(),
             nodes_with_data: BTreeSet::new(),
-            makes_genesis_nodes: false,
+            runtime_creates_genesis_nodes: false,
         }
     }
 
     /// Returns since when a newly discovered instance counts as running. Before the first listing
     /// it may be older than this process, and counts from the start of the process.
     pub(crate) fn running_since(&self, now: Now) -> Now {
-        if self.has_listed { now } else { Now::ZERO }
+        if self.has_runtime_listed_instances {
+            now
+        } else {
+            Now::ZERO
+        }
     }
 }
 
@@ -84,8 +88,8 @@ impl RuntimeListingHandler<'_> {
         listing: Vec<ListedInstance>,
         missed_changes: bool,
     ) -> Vec<Instance> {
-        let is_first_listing = !self.memory.has_listed;
-        self.memory.has_listed = true;
+        let is_first_listing = !self.memory.has_runtime_listed_instances;
+        self.memory.has_runtime_listed_instances = true;
         self.manage_nodes_with_data(&listing, is_first_listing);
 
         let listed_labels: BTreeSet<NodeId> = listing
@@ -94,7 +98,7 @@ impl RuntimeListingHandler<'_> {
             .collect();
         let (running, ended): (Vec<ListedInstance>, Vec<ListedInstance>) = listing
             .into_iter()
-            .partition(|listed| listed.ended.is_none());
+            .partition(|listed| listed.exit.is_none());
 
         for listed in &running {
             self.repeat_removal_if_restarted(listed);
@@ -111,13 +115,15 @@ impl RuntimeListingHandler<'_> {
         self.state
             .fleet
             .note_listing(&listed_labels, &self.memory.nodes_with_data);
-        if self.memory.makes_genesis_nodes {
+        if self.memory.runtime_creates_genesis_nodes {
             self.instances().bootstrap();
         }
 
         // Stop nothing if the store was restored or adopted, or lacks the genesis of an existing
         // chain. The instances that such a store does not know may be the chain's validators.
-        if self.state.provenance.is_unconfirmed() || fences::existing_chain(self.state).is_some() {
+        if self.state.store_provenance.is_unconfirmed()
+            || fences::existing_chain(self.state).is_some()
+        {
             duplicates.clear();
         }
         duplicates
@@ -149,12 +155,12 @@ impl RuntimeListingHandler<'_> {
         let mut duplicates = Vec::new();
         for listed in running {
             let label = listed.instance.node.clone();
-            let is_unrecorded_registry_node = listed.origin == InstanceOrigin::Registry
+            let is_unrecorded_registry_node = listed.created_by == InstanceOrigin::Registry
                 && !self.state.fleet.managed().contains_key(&label);
 
             if is_unrecorded_registry_node
                 && let Some(number) = label.number()
-                && number > self.memory.highest_number_at_start
+                && number > self.memory.highest_node_number_at_start
             {
                 self.observe_node_of_newer_store(listed, number);
                 continue;
@@ -184,8 +190,8 @@ impl RuntimeListingHandler<'_> {
         for listed in ended {
             let label = listed.instance.node.clone();
             if self.state.fleet.managed().contains_key(&label) {
-                exits.extend(listed.ended.map(|exit| (label, exit)));
-            } else if listed.origin == InstanceOrigin::External {
+                exits.extend(listed.exit.map(|exit| (label, exit)));
+            } else if listed.created_by == InstanceOrigin::External {
                 self.instances().manage_external_instance(&listed.instance);
             } else if self.state.membership.chain().is_some() {
                 // The instance is left over from a removed node. An older copy of the store may
@@ -195,7 +201,7 @@ impl RuntimeListingHandler<'_> {
             }
         }
 
-        // Any other managed node that is not running has disappeared from the runtime altogether.
+        // The runtime lists no exit of the other managed nodes. Those of them that do not run are gone.
         for label in self.state.fleet.managed().keys() {
             if !exits.iter().any(|(exited, _)| exited == label) {
                 exits.push((label.clone(), InstanceExit::Crash(CrashCause::Gone)));
@@ -237,9 +243,9 @@ impl RuntimeListingHandler<'_> {
     /// and a new key. Only stopping the node would leave both behind.
     fn repeat_removal_if_restarted(&mut self, listed: &ListedInstance) {
         let label = &listed.instance.node;
-        let is_stray = listed.origin == InstanceOrigin::Registry
+        let is_stray = listed.created_by == InstanceOrigin::Registry
             && !self.state.fleet.managed().contains_key(label)
-            && !self.state.provenance.is_unconfirmed()
+            && !self.state.store_provenance.is_unconfirmed()
             && !mutant!(StrayDataLeft);
 
         if is_stray
@@ -248,7 +254,7 @@ impl RuntimeListingHandler<'_> {
         {
             tracing::warn!(node = %label, "{label} was removed and is running again; repeating the removal");
             let record = StoredManagedNode {
-                removing: Some(RemovalReason::Surplus),
+                removal_reason: Some(RemovalReason::Surplus),
                 spawn_attempts: listed.instance.spawn_attempt,
                 ..StoredManagedNode::new(number, InstanceOrigin::Registry)
             };
@@ -269,7 +275,10 @@ impl RuntimeListingHandler<'_> {
                 continue;
             };
             let is_on_record = state.fleet.managed().contains_key(label)
-                || state.feature_requests.removed_with_data.contains(label);
+                || state
+                    .feature_requests
+                    .removed_instances_with_data
+                    .contains(label);
             if is_on_record || number > MAX_NODE_NUMBER {
                 continue;
             }
@@ -280,10 +289,10 @@ impl RuntimeListingHandler<'_> {
             // learns only later which seats the newer copy assigned.
             let listed = listing.iter().find(|listed| listed.instance.node == *label);
             let is_left_by_newer_store = is_first_listing
-                && number > self.memory.highest_number_at_start
-                && listed.is_none_or(|listed| listed.ended.is_some());
+                && number > self.memory.highest_node_number_at_start
+                && listed.is_none_or(|listed| listed.exit.is_some());
             let may_be_validator = state.instance_has_or_gets_seat(label)
-                || state.provenance.is_unconfirmed()
+                || state.store_provenance.is_unconfirmed()
                 || is_left_by_newer_store;
 
             if may_be_validator && !mutant!(DisksNotAdopted) {

@@ -14,7 +14,7 @@ use crate::{
     MAX_NODES_KNOWN, Now,
     kernel::{
         membership::{
-            conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
+            conduct::{LastUnheardValidatorReplacement, SWAP_INTERVAL},
             votes::{VoteReporter, VoteSilence, find_silent_members},
         },
         nodes::liveness::LivenessVerdicts,
@@ -23,7 +23,7 @@ use crate::{
     mutant,
     types::{
         effect::EffectCollector,
-        node::{Equivocation, UndeliveredVotesSwap},
+        node::{Equivocation, UnheardValidatorReplacement},
         plan::SeatChange,
     },
 };
@@ -38,7 +38,11 @@ pub(crate) fn record_equivocations(
     reported_evidence: Vec<EquivocationEvidence>,
     out: &mut EffectCollector,
 ) {
-    let Some(chain) = state.membership.chain().map(|chain| chain.document.chain()) else {
+    let Some(chain) = state
+        .membership
+        .chain()
+        .map(|chain| chain.genesis_document.chain())
+    else {
         return;
     };
 
@@ -47,7 +51,7 @@ pub(crate) fn record_equivocations(
         let Some(node) = state.nodes.labels().get(&key).cloned() else {
             continue;
         };
-        let equivocations = state.conduct.equivocations();
+        let equivocations = state.validator_conduct.equivocations();
         if equivocations.contains_key(&key)
             || !state.membership.has_named(&key)
             || equivocations.len() >= MAX_EQUIVOCATIONS
@@ -66,7 +70,9 @@ pub(crate) fn record_equivocations(
             evidence,
             reporter: reporter.clone(),
         };
-        state.conduct.record_equivocation(node, equivocation, out);
+        state
+            .validator_conduct
+            .record_equivocation(node, equivocation, out);
     }
 }
 
@@ -117,15 +123,15 @@ pub(crate) fn review_votes(
             reporters.push(VoteReporter {
                 label: &node.record.label,
                 key: member.public_key,
-                is_leader: state.conduct.leader() == Some(&node.record.label),
+                is_leader: state.validator_conduct.leader() == Some(&node.record.label),
                 head: heartbeat.height,
                 reported_at: *received_at,
-                last_received_votes: &heartbeat.votes,
+                last_received_votes: &heartbeat.received_votes,
             });
         }
     }
 
-    let previous_silences = state.conduct.silences();
+    let previous_silences = state.validator_conduct.silences();
     let mut silences = find_silent_members(validators, &reporters, previous_silences, now);
     silences.retain(|key, _| is_alive(key));
 
@@ -149,7 +155,7 @@ pub(crate) fn review_votes(
         }
     }
 
-    state.conduct.set_silences(silences);
+    state.validator_conduct.set_silences(silences);
     changes
 }
 
@@ -167,21 +173,25 @@ pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut 
     let (Some(replaced), Some(successor)) = (record_of(node), record_of(by)) else {
         return;
     };
-    if !state.conduct.silences().contains_key(&replaced.public_key) {
+    if !state
+        .validator_conduct
+        .silences()
+        .contains_key(&replaced.public_key)
+    {
         return;
     }
 
-    let swap = UndeliveredVotesSwap {
+    let swap = UnheardValidatorReplacement {
         replaced: replaced.public_key,
         replaced_node_incarnation: replaced.incarnation,
         successor: successor.public_key,
         at_ms: out.input_time.wall_ms,
     };
     let next_swap_allowed_at = out.input_time.now + SWAP_INTERVAL;
-    state.conduct.record_swap(
-        LastUndeliveredVotesSwap {
-            swap,
-            next_swap_allowed_at,
+    state.validator_conduct.record_swap(
+        LastUnheardValidatorReplacement {
+            replacement: swap,
+            next_replacement_allowed_at: next_swap_allowed_at,
         },
         out,
     );

@@ -168,8 +168,12 @@ impl GovernanceProposalHandler<'_> {
         let signed = chain
             .sign_next(members, Some(Box::new(ownership)), head, self.settings)
             .ok_or(CallRefusal::ValidatorsChange)?;
-        check_succession(&chain.document.chain(), &chain.validators, &signed.record)
-            .map_err(OwnershipCallRefusal::from)?;
+        check_succession(
+            &chain.genesis_document.chain(),
+            &chain.validators,
+            &signed.record,
+        )
+        .map_err(OwnershipCallRefusal::from)?;
         Ok(self.store_as_pending(signed))
     }
 
@@ -203,14 +207,14 @@ impl GovernanceProposalHandler<'_> {
         // could not replace an existing administrator.
         let do_validators_support_charter =
             rule_changes::outdated_validators(self.state, chain, |versions| {
-                !versions.supports_charter
+                !versions.supports_owners_charter
             })
             .is_empty();
         if chain.is_governed()
             && (do_validators_support_charter
                 || self.state.params(chain).newest().requires_account_roles)
         {
-            request.values.administrators = request.values.administrator_changes();
+            request.new_values.administrator_changes = request.new_values.administrator_changes();
         }
 
         self.change_params(ParamsChange::Set(Box::new(request)))
@@ -227,7 +231,7 @@ impl GovernanceProposalHandler<'_> {
             self.motion_to_withdraw(),
             Some(ProposedChange::Params(ParamsChange::Set(_)))
         );
-        let change = if has_proposed_params && schedule.next.is_none() {
+        let change = if has_proposed_params && schedule.scheduled_params.is_none() {
             ParamsChange::Withdraw
         } else {
             schedule.cancellation()
@@ -262,7 +266,7 @@ impl GovernanceProposalHandler<'_> {
         let is_open_or_awaits_reissue = |proposal: &TrackedGovernanceProposal<'_>| {
             proposal.outcome == GovernanceProposalOutcome::Open
                 || snapshot::observe(self.state, now, None)
-                    .proposal_follow_up
+                    .governance_proposal_follow_up
                     .is_some()
         };
         if let Some(newest) = chain.proposals().next()

@@ -34,7 +34,7 @@ pub(crate) fn ensure_disruption_budget(
     members: &[Member],
     out: &mut EffectCollector,
 ) -> bool {
-    let applied = match state.disruption.applied_budget().cloned() {
+    let applied = match state.disruption_budget_tracker.applied_budget().cloned() {
         Some(applied) => applied,
         // A registry that uses a lease runs on Kubernetes and needs a budget. None has been applied
         // yet, so compare with an empty budget.
@@ -44,14 +44,14 @@ pub(crate) fn ensure_disruption_budget(
 
     // Record the members as a possible next validator set first, so that the required budget takes
     // them into account.
-    state.disruption.set_waiting_members(members);
+    state.disruption_budget_tracker.set_waiting_members(members);
     let required = budget::disruption_budget(state);
 
     // The budget must keep enough validators, and must not count a node that loses its seat.
     let is_sufficient = applied.min_available >= required.min_available
         && applied.validators.is_disjoint(&required.non_validators);
     if is_sufficient {
-        state.disruption.clear_waiting_members();
+        state.disruption_budget_tracker.clear_waiting_members();
     } else {
         // This effect also wakes the task that applies the budget.
         out.push(Effect::NotifyStreams);
@@ -123,7 +123,12 @@ impl EpochRecordHandler<'_> {
             return;
         };
 
-        if proposal.signed.record.hash(&chain.document.chain()) == record_hash {
+        if proposal
+            .signed_record
+            .record
+            .hash(&chain.genesis_document.chain())
+            == record_hash
+        {
             let epoch = proposal.epoch();
             self.state
                 .membership
@@ -216,9 +221,11 @@ impl EpochRecordHandler<'_> {
         };
 
         // Check the record again: an owner may have revoked the new member since the plan was made.
-        if let Err(fault) =
-            check_succession(&chain.document.chain(), &chain.validators, &signed.record)
-        {
+        if let Err(fault) = check_succession(
+            &chain.genesis_document.chain(),
+            &chain.validators,
+            &signed.record,
+        ) {
             tracing::warn!(%fault, "a planned change of the validators is dropped");
             return;
         }

@@ -58,7 +58,7 @@ pub(crate) fn answer_frontier_request(
     // them.
     let archive_ahead_of_store = state.backup_archive_reports.ahead_of(chain);
     let had_seat = chain.has_named(key)
-        || archive_ahead_of_store.is_some_and(|end| end.validators.contains(key));
+        || archive_ahead_of_store.is_some_and(|end| end.frontier_validators.contains(key));
     if !had_seat || mutant!(RefusedShownNothing) {
         return Err(CallRefusal::UnknownKey);
     }
@@ -72,8 +72,8 @@ pub(crate) fn answer_frontier_request(
 
     // If the validator's epoch has ended, sign a hold: an order not to vote. The validator needs it
     // because it may be unable to verify any of the proofs.
-    let chain_id = chain.document.chain().id.0;
-    let hold = match request.process {
+    let chain_id = chain.genesis_document.chain().id.0;
+    let hold = match request.starting_process_id {
         Some(process) if frontier::must_hold_validator(state, request.epoch) => {
             Some(settings.refusal_proof(&hold_sign_bytes(chain_id, key, &process)))
         }
@@ -86,10 +86,10 @@ pub(crate) fn answer_frontier_request(
     let certificate = state.highest_certificate().filter(|_| has_seat);
 
     Ok(FrontierResponse {
-        proofs: frontier::proofs_for(state, key, request.epoch),
-        certificate: certificate.cloned().map(Box::new),
-        is_registry_reading_archive: state.backup_archive_reports.awaits_first_report(now),
+        frontier_proofs: frontier::proofs_for(state, key, request.epoch),
+        highest_certificate: certificate.cloned().map(Box::new),
+        is_registry_reading_backup: state.backup_archive_reports.awaits_first_report(now),
         order_not_to_vote: hold,
-        must_keep_holding_votes: frontier::keeps_holding(state, request.epoch),
+        is_still_ordered_not_to_vote: frontier::keeps_holding(state, request.epoch),
     })
 }

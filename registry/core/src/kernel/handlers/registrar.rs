@@ -26,9 +26,9 @@ use crate::{
     types::{
         call::{CallError, VerifiedCaller},
         cluster_event::ClusterEvent,
-        effect::{Effect, EffectCollector, MetricEvent, Moment},
+        effect::{ClockReadings, Effect, EffectCollector, MetricEvent},
         node::NodeRecord,
-        refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
+        refusal::{CallRefusal, NodeLabelAssignment, RequestFieldFault},
         rights::AdmissionTokenRights,
         stored::StoreWrite,
     },
@@ -49,7 +49,7 @@ impl Registrar<'_> {
         token: Option<&TokenId>,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
-        let Moment { now, wall_ms } = self.out.input_time;
+        let ClockReadings { now, wall_ms } = self.out.input_time;
 
         // Refuse a second process with this key before checking the request counter. Otherwise it
         // could advance the counter, and the first process's requests would look like replays.
@@ -62,7 +62,8 @@ impl Registrar<'_> {
         let caller = RegistrationCaller {
             key: signed.key,
             request_counter: signed.request_counter,
-            grant: token.and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
+            token_rights: token
+                .and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
             wall_ms,
         };
         self.check_replay_and_rate(&caller, request)?;
@@ -86,7 +87,7 @@ impl Registrar<'_> {
 
         self.pause_replacements_if_restarted(&registration.record);
         if let Some(token) = token
-            && caller.grant == Some(AdmissionTokenRights::Validate)
+            && caller.token_rights == Some(AdmissionTokenRights::Validate)
         {
             self.state.tokens.redeem(token, signed.key, self.out);
         }
@@ -100,7 +101,7 @@ impl Registrar<'_> {
         let AcceptedRegistration {
             record,
             superseded_node: superseded,
-            label_origin,
+            label_assignment: label_origin,
             has_record_changed,
         } = registration;
         let label = record.label.clone();
@@ -139,10 +140,11 @@ impl Registrar<'_> {
         let key = &caller.key;
 
         let Some(node) = self.state.nodes.by_key(key) else {
-            let is_expected = matches!(caller.grant, Some(AdmissionTokenRights::Instance(_)))
-                || self.state.membership.has_named(key)
-                || self.state.genesis_validator_keys.contains(key)
-                || self.state.endorsements.endorsed.contains_key(key);
+            let is_expected =
+                matches!(caller.token_rights, Some(AdmissionTokenRights::Instance(_)))
+                    || self.state.membership.has_named(key)
+                    || self.state.genesis_validator_keys.contains(key)
+                    || self.state.endorsements.endorsed.contains_key(key);
             return self.state.nodes.check_rate_of_unknown_key(now, is_expected);
         };
 
@@ -160,7 +162,7 @@ impl Registrar<'_> {
     /// exists. The join token alone is not enough for that.
     fn is_trusted_before_genesis(&self, caller: &RegistrationCaller) -> bool {
         let is_registered = self.state.nodes.by_key(&caller.key).is_some();
-        match caller.grant {
+        match caller.token_rights {
             Some(AdmissionTokenRights::Validate | AdmissionTokenRights::Instance(_)) => true,
             Some(AdmissionTokenRights::Connect) => {
                 is_registered
@@ -178,10 +180,10 @@ impl Registrar<'_> {
     /// stopped. A busy runtime may report that start only after the validator has registered.
     fn pause_replacements_if_restarted(&mut self, record: &NodeRecord) {
         let was_stopped = record
-            .instance
+            .instance_label
             .as_ref()
             .and_then(|instance| self.state.fleet.managed().get(instance))
-            .is_some_and(|managed| managed.record.stopped.is_some());
+            .is_some_and(|managed| managed.record.deliberate_stop.is_some());
         if was_stopped && self.state.membership.has_or_gets_seat(&record.public_key) {
             self.state
                 .fleet
@@ -205,8 +207,8 @@ impl Registrar<'_> {
             return refusal.into();
         };
 
-        let chain_id = chain.document.chain().id.0;
-        let notice = refusal_sign_bytes(chain_id, key, &request.process);
+        let chain_id = chain.genesis_document.chain().id.0;
+        let notice = refusal_sign_bytes(chain_id, key, &request.process_id);
         CallError::OtherProcess {
             proof: self.settings.refusal_proof(&notice),
             refusal,
@@ -217,7 +219,7 @@ impl Registrar<'_> {
     fn register_response(
         &self,
         label: &NodeId,
-        welcome: &LabelOrigin,
+        welcome: &NodeLabelAssignment,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
         let state = &*self.state;
@@ -232,7 +234,7 @@ impl Registrar<'_> {
         let waiting_for = forming::missing_node_count(state);
         let is_approved = state.may_validate(&node.record);
         let message = match waiting_for {
-            _ if !is_approved && node.record.observer => format!(
+            _ if !is_approved && node.record.is_observer => format!(
                 "{welcome}; gateways and Prometheus use this node once an operator approves it: axolotl nodes approve \
                  {label}"
             ),
@@ -250,7 +252,9 @@ impl Registrar<'_> {
         // A node of release 0.5 sends no epoch, and checks only certificates that contain its own
         // vote. So prefer such a certificate to the highest one.
         let certificate_signed_by_node = match chain {
-            Some(chain) if request.epoch.is_none() => state.certificates.signed_by(chain, key),
+            Some(chain) if request.epoch.is_none() => {
+                state.epoch_certificates.signed_by(chain, key)
+            }
             _ => None,
         };
         let certificate = certificate_signed_by_node.or(state.highest_certificate());
@@ -264,7 +268,11 @@ impl Registrar<'_> {
         // needs it because it may be unable to verify any of the proofs.
         let hold = match (chain, request.epoch) {
             (Some(chain), Some(epoch)) if frontier::must_hold_validator(state, epoch) => {
-                let notice = hold_sign_bytes(chain.document.chain().id.0, key, &request.process);
+                let notice = hold_sign_bytes(
+                    chain.genesis_document.chain().id.0,
+                    key,
+                    &request.process_id,
+                );
                 Some(self.settings.refusal_proof(&notice))
             }
             _ => None,
@@ -273,17 +281,17 @@ impl Registrar<'_> {
         Ok(RegisterResponse {
             node_id: label.clone(),
             role: state.role(&node.record),
-            certificate: certificate.cloned().map(Box::new),
-            proofs,
+            highest_certificate: certificate.cloned().map(Box::new),
+            frontier_proofs: proofs,
             order_not_to_vote: hold,
-            is_registry_reading_archive: state
+            is_registry_reading_backup: state
                 .backup_archive_reports
                 .awaits_first_report(self.out.input_time.now),
-            genesis: chain.map(|chain| chain.document.value().clone()),
+            genesis: chain.map(|chain| chain.genesis_document.value().clone()),
             genesis_hash: chain
-                .filter(|chain| !chain.document.has_alloc())
-                .map(|chain| chain.document.hash()),
-            registrations_missing: waiting_for,
+                .filter(|chain| !chain.genesis_document.has_alloc())
+                .map(|chain| chain.genesis_document.hash()),
+            nodes_missing_for_genesis: waiting_for,
             message,
             authority_key: self.settings.authority.public(),
             heartbeat_interval_ms: state.rules.timings.heartbeat_interval.as_millis() as u64,
@@ -308,7 +316,7 @@ impl Registrar<'_> {
         let supports_short_form = |member: &Member| {
             let node = self.state.nodes.by_key(&member.public_key);
             node.is_some_and(|node| {
-                node.record.versions.newest_params_version >= SHORT_FORM_VERSION
+                node.record.supported_versions.newest_params_version >= SHORT_FORM_VERSION
             })
         };
         let mut template = self.settings.genesis.clone();
@@ -325,7 +333,7 @@ impl Registrar<'_> {
 
         let chain = document.chain();
         let record = document.first_epoch_record();
-        let form = SignatureForm::short_if(document.axolotl().short_signatures);
+        let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
         let signature = authority.sign(&record.signable(&chain).bytes(form));
         let signed_record = record.with_signature(signature);
 
@@ -354,7 +362,7 @@ impl Registrar<'_> {
         self.state
             .nodes
             .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
-        if heartbeat.evidence.len() > MAX_MEMBERS {
+        if heartbeat.equivocation_evidence.len() > MAX_MEMBERS {
             let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
             return Err(CallRefusal::Invalid { field, fault }.into());
@@ -362,12 +370,12 @@ impl Registrar<'_> {
 
         // The heartbeat stays in memory until the next one. Take out the parts that are handled
         // only once, below.
-        let evidence = std::mem::take(&mut heartbeat.evidence);
+        let evidence = std::mem::take(&mut heartbeat.equivocation_evidence);
         let proposal_approvals = heartbeat
-            .proposal
+            .pending_governance_proposal
             .as_mut()
             .map(|report| (report.record_hash, std::mem::take(&mut report.approvals)));
-        let certificate = heartbeat.certificate.take().map(|boxed| *boxed);
+        let certificate = heartbeat.head_certificate.take().map(|boxed| *boxed);
         let epoch_ends = std::mem::take(&mut heartbeat.epoch_end_certificates);
         let past_halt = heartbeat.recently_ended_halt.take();
 
@@ -378,7 +386,7 @@ impl Registrar<'_> {
             .nodes
             .by_key(&signed.key)
             .is_some_and(Node::has_lost_data);
-        let has_just_lost_data = heartbeat.data_lost && !had_lost_data;
+        let has_just_lost_data = heartbeat.is_data_directory_lost && !had_lost_data;
 
         heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, heartbeat)?;
 
@@ -388,7 +396,7 @@ impl Registrar<'_> {
             && self.state.is_trusted(record)
         {
             if let Some(chain) = self.state.membership.chain() {
-                self.state.certificates.on_heartbeat(
+                self.state.epoch_certificates.on_heartbeat(
                     chain,
                     signed.key,
                     certificate,
@@ -427,7 +435,7 @@ impl Registrar<'_> {
         }
         records.follow_epochs();
         if let Some(chain) = self.state.membership.chain() {
-            self.state.certificates.track_ended_epochs(chain);
+            self.state.epoch_certificates.track_ended_epochs(chain);
         }
 
         // The planner may be waiting for something that this heartbeat reports.

@@ -35,7 +35,7 @@ use crate::{
     kernel::{observe::access, state::KernelState},
     types::{
         node::{NodeRecord, parse_address},
-        refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
+        refusal::{CallRefusal, NodeLabelAssignment, RequestFieldFault},
         rights::{AdmissionTokenRights, SeatApproval},
     },
 };
@@ -56,7 +56,7 @@ pub(crate) struct AcceptedRegistration {
     /// The updated record of the key that this node supersedes.
     pub superseded_node: Option<NodeRecord>,
     /// How the label was chosen, for the answer.
-    pub label_origin: LabelOrigin,
+    pub label_assignment: NodeLabelAssignment,
     /// Whether the record is new or has changed, so that it must be stored and sent to other nodes.
     pub has_record_changed: bool,
 }
@@ -69,7 +69,7 @@ pub(crate) struct RegistrationCaller {
     /// The request counter.
     pub request_counter: u64,
     /// What the caller's token allows.
-    pub grant: Option<AdmissionTokenRights>,
+    pub token_rights: Option<AdmissionTokenRights>,
     /// The time of the request, in milliseconds since 1970.
     pub wall_ms: u64,
 }
@@ -95,7 +95,7 @@ pub(crate) fn register(
 
     let old_record = state.nodes.by_key(&caller.key).map(|node| &node.record);
     let mut record = unlabelled_record(caller, request, old_record);
-    let grant = caller.grant.as_ref();
+    let grant = caller.token_rights.as_ref();
 
     // Unless registration is open, a node needs an earlier admission, a token, or the endorsement
     // of an owner of seats.
@@ -135,30 +135,30 @@ fn unlabelled_record(
         public_key: caller.key,
         volume_id: request.volume_id,
         incarnation: request.incarnation,
-        process: request.process,
+        process_id: request.process_id,
         last_registration_counter: caller.request_counter,
-        requested_first_genesis_seat: request.wants_first_seat,
-        observer: request.role == Role::Observer,
-        addresses: request.addresses.clone(),
+        requested_first_genesis_seat: request.wants_first_genesis_seat,
+        is_observer: request.role == Role::Observer,
+        p2p_addresses: request.p2p_addresses.clone(),
         http_url: request.http_url.clone(),
         rpc_url: request.rpc_url.clone(),
-        software_version: request.version.clone(),
+        software_version: request.software_version.clone(),
         zone: request.zone.clone(),
-        versions: request.versions,
+        supported_versions: request.supported_versions,
         registered_ms: caller.wall_ms,
         superseded_by: None,
-        instance: None,
-        approval: match caller.grant {
+        instance_label: None,
+        approval: match caller.token_rights {
             Some(AdmissionTokenRights::Validate) => SeatApproval::Approved,
             _ => SeatApproval::Undecided,
         },
-        leaving: None,
+        requested_departure: None,
         admitted_by_endorsement: false,
         requested_label: old_record.and_then(|old| old.requested_label.clone()),
         is_archive_node: old_record.is_some_and(|old| old.is_archive_node),
         keeps_all_blocks: old_record.is_some_and(|old| old.keeps_all_blocks),
-        full_copy_bytes: old_record.map_or(0, |old| old.full_copy_bytes),
-        growth: old_record.and_then(|old| old.growth),
+        full_history_data_bytes: old_record.map_or(0, |old| old.full_history_data_bytes),
+        disk_growth: old_record.and_then(|old| old.disk_growth),
     }
 }
 
@@ -184,7 +184,7 @@ fn admit_known_key(
 
     record.label = old.label.clone();
     record.node_number = old.node_number;
-    record.instance = instance_of_known_key(state, now, old, grant);
+    record.instance_label = instance_of_known_key(state, now, old, grant);
     if old.approval != SeatApproval::Undecided {
         record.approval = old.approval;
     }
@@ -194,7 +194,7 @@ fn admit_known_key(
     // progress, and a restart does not cancel it.
     let is_same_incarnation = request.incarnation == old.incarnation;
     if is_same_incarnation || state.membership.has_or_gets_seat(&record.public_key) {
-        record.leaving = old.leaving;
+        record.requested_departure = old.requested_departure;
     }
 
     // The number of strangers (admitted nodes that may not validate) is limited. A node that had
@@ -205,11 +205,13 @@ fn admit_known_key(
     }
 
     let label_origin = match &request.node_id {
-        Some(requested) if *requested != old.label => LabelOrigin::UnchangedDespiteRequest {
-            label: old.label.clone(),
-            requested: requested.clone(),
-        },
-        _ => LabelOrigin::Unchanged,
+        Some(requested) if *requested != old.label => {
+            NodeLabelAssignment::UnchangedDespiteRequest {
+                label: old.label.clone(),
+                requested: requested.clone(),
+            }
+        }
+        _ => NodeLabelAssignment::Unchanged,
     };
 
     // Ignore the counter and the time when deciding whether the record has changed. They differ in
@@ -222,7 +224,7 @@ fn admit_known_key(
     Ok(AcceptedRegistration {
         record,
         superseded_node: None,
-        label_origin,
+        label_assignment: label_origin,
         has_record_changed: comparable_record != *old,
     })
 }
@@ -239,7 +241,7 @@ pub(crate) fn conflict_with_other_process(
 
     // The same process is no conflict. A request from another volume is refused later, with a more
     // specific reason.
-    if request.volume_id != old.volume_id || request.process == old.process {
+    if request.volume_id != old.volume_id || request.process_id == old.process_id {
         return None;
     }
 
@@ -269,7 +271,10 @@ pub(crate) fn conflict_with_other_process(
 
 /// Checks that the node's chain, if it has one, is this registry's chain.
 fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), CallRefusal> {
-    let own_genesis = state.membership.chain().map(|chain| chain.document.hash());
+    let own_genesis = state
+        .membership
+        .chain()
+        .map(|chain| chain.genesis_document.hash());
     match (request.genesis_hash, own_genesis) {
         (Some(genesis), None) => Err(CallRefusal::StoreLost { genesis }),
         (Some(got), Some(known)) if got != known => Err(CallRefusal::OtherChain {
@@ -320,14 +325,14 @@ fn instance_of_known_key(
     grant: Option<&AdmissionTokenRights>,
 ) -> Option<NodeId> {
     let Some(AdmissionTokenRights::Instance(instance)) = grant else {
-        return old.instance.clone();
+        return old.instance_label.clone();
     };
 
     let runs_other_living_key = state.nodes.node_run_by(instance).is_some_and(|node| {
         node.record.public_key != old.public_key && may_be_alive(state, now, &node.record.label)
     });
     if runs_other_living_key {
-        old.instance.clone()
+        old.instance_label.clone()
     } else {
         Some(instance.clone())
     }
@@ -409,21 +414,21 @@ fn admit_new_key(
     // an instance, an epoch record, or the node's request.
     let mut superseded = None;
     let (label, label_origin) = if let Some(AdmissionTokenRights::Instance(instance)) = grant {
-        record.instance = Some(instance.clone());
+        record.instance_label = Some(instance.clone());
         superseded = supersede_previous_key(state, now, instance, &free_label)?;
 
         if nodes.contains_key(instance) {
-            let origin = LabelOrigin::NewDirectory {
+            let origin = NodeLabelAssignment::NewDirectory {
                 label: free_label.clone(),
                 requested: instance.clone(),
             };
             (free_label, origin)
         } else {
             let label = label_in_chain.unwrap_or(instance).clone();
-            (label.clone(), LabelOrigin::AsRequested { label })
+            (label.clone(), NodeLabelAssignment::AsRequested { label })
         }
     } else if let Some(label) = label_in_chain {
-        (label.clone(), LabelOrigin::Unchanged)
+        (label.clone(), NodeLabelAssignment::Unchanged)
     } else {
         label_for_request(
             state,
@@ -448,7 +453,7 @@ fn admit_new_key(
     Ok(AcceptedRegistration {
         record,
         superseded_node: superseded,
-        label_origin,
+        label_assignment: label_origin,
         has_record_changed: true,
     })
 }
@@ -488,11 +493,11 @@ fn label_for_request(
     record: &mut NodeRecord,
     requested: Option<&NodeId>,
     free_label: NodeId,
-) -> Result<(NodeId, LabelOrigin), CallRefusal> {
+) -> Result<(NodeId, NodeLabelAssignment), CallRefusal> {
     let Some(requested) = requested else {
         return Ok((
             free_label.clone(),
-            LabelOrigin::Assigned { label: free_label },
+            NodeLabelAssignment::Assigned { label: free_label },
         ));
     };
     if is_label_of_living_node(state, now, requested) {
@@ -501,12 +506,12 @@ fn label_for_request(
     }
     if !is_label_reserved(state, requested) {
         let label = requested.clone();
-        return Ok((label.clone(), LabelOrigin::AsRequested { label }));
+        return Ok((label.clone(), NodeLabelAssignment::AsRequested { label }));
     }
 
     let belongs_to_earlier_key = state.nodes.all().contains_key(requested);
     record.requested_label = belongs_to_earlier_key.then(|| requested.clone());
-    let origin = LabelOrigin::NumberTaken {
+    let origin = NodeLabelAssignment::NumberTaken {
         label: free_label.clone(),
         requested: requested.clone(),
     };
@@ -564,21 +569,21 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     if !matches!(request.role, Role::Validator | Role::Observer) {
         return invalid("role", RequestFieldFault::Role);
     }
-    if request.role == Role::Observer && request.wants_first_seat {
+    if request.role == Role::Observer && request.wants_first_genesis_seat {
         return invalid("is_leader", RequestFieldFault::ObserverLeads);
     }
     if request.incarnation == 0 {
         return invalid("incarnation", RequestFieldFault::Zero);
     }
 
-    if request.addresses.is_empty() || request.addresses.len() > MAX_ADDRESSES {
+    if request.p2p_addresses.is_empty() || request.p2p_addresses.len() > MAX_ADDRESSES {
         let fault = RequestFieldFault::Count {
             min: 1,
             max: MAX_ADDRESSES,
         };
         return invalid("addresses", fault);
     }
-    for address in &request.addresses {
+    for address in &request.p2p_addresses {
         if address.len() > MAX_ADDRESS_LEN || parse_address(address).is_none() {
             let address = address.clone();
             return invalid("addresses", RequestFieldFault::Address { address });
@@ -592,7 +597,7 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     }
 
     let is_printable_ascii = |byte: u8| (32..127).contains(&byte);
-    let version = &request.version;
+    let version = &request.software_version;
     if version.len() > MAX_VERSION_LEN || !version.bytes().all(is_printable_ascii) {
         let max = MAX_VERSION_LEN;
         return invalid(
@@ -602,8 +607,8 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
             },
         );
     }
-    if request.versions.oldest_protocol > request.versions.newest_protocol {
-        let max = request.versions.newest_protocol.into();
+    if request.supported_versions.oldest_protocol > request.supported_versions.newest_protocol {
+        let max = request.supported_versions.newest_protocol.into();
         return invalid(
             "versions.protocol_from",
             RequestFieldFault::TooLarge { max },

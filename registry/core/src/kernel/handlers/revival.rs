@@ -28,7 +28,7 @@ pub(super) fn on_first_listing(
     out: &mut EffectCollector,
 ) {
     let is_starting_chain = state.fleet.was_shut_down()
-        || state.provenance.is_unconfirmed()
+        || state.store_provenance.is_unconfirmed()
         || !state.fleet.managed().values().any(ManagedNode::is_running)
         || !quorum_may_be_running(state);
 
@@ -47,21 +47,21 @@ pub(super) fn on_first_listing(
 fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> Vec<NodeId> {
     let is_needed = |managed: &ManagedNode| {
         let record = &managed.record;
-        let has_data =
-            record.origin == InstanceOrigin::External || nodes_with_data.contains(&record.label);
+        let has_data = record.created_by == InstanceOrigin::External
+            || nodes_with_data.contains(&record.label);
         let is_stopped_without_drain = record
-            .stopped
+            .deliberate_stop
             .is_some_and(|how| how != DeliberateStop::Drained);
 
         // A restored or adopted store may not know which nodes have a seat.
-        let may_have_seat =
-            state.provenance.is_unconfirmed() || state.instance_has_or_gets_seat(&record.label);
+        let may_have_seat = state.store_provenance.is_unconfirmed()
+            || state.instance_has_or_gets_seat(&record.label);
 
         // Also start a node that may be a spare (a standby for a seat). If it stayed stopped, it
         // would be removed, and its replacement would have to download the whole state.
         let may_be_spare = state.rules.spare_nodes > 0
-            && record.origin == InstanceOrigin::Registry
-            && !record.observer;
+            && record.created_by == InstanceOrigin::Registry
+            && !record.is_observer;
 
         has_data
             && (may_have_seat || may_be_spare)
@@ -72,7 +72,7 @@ fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> V
     let managed_nodes = state.fleet.managed();
     let are_all_stopped = managed_nodes
         .values()
-        .all(|managed| managed.record.stopped.is_some());
+        .all(|managed| managed.record.deliberate_stop.is_some());
     managed_nodes
         .values()
         .filter(|managed| are_all_stopped || is_needed(managed))
@@ -106,7 +106,7 @@ fn note_unobserved_stops(
     for listed in ended {
         let label = &listed.instance.node;
         let is_planned_restart = state.feature_requests.restarting_instance.as_ref() == Some(label);
-        if listed.ended != Some(InstanceExit::Clean) || is_planned_restart {
+        if listed.exit != Some(InstanceExit::Clean) || is_planned_restart {
             continue;
         }
         let Some(managed) = state.fleet.managed().get(label) else {
@@ -114,7 +114,7 @@ fn note_unobserved_stops(
         };
 
         let record = &managed.record;
-        let is_exit_explained = record.stopped.is_some() || record.awaits_stop();
+        let is_exit_explained = record.deliberate_stop.is_some() || record.awaits_stop();
         let was_ever_started = record.spawn_attempts > 0;
         if was_ever_started && !is_exit_explained {
             state

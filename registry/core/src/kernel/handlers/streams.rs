@@ -70,7 +70,7 @@ pub struct SentDirectives {
     peers: Option<Vec<PeerEntry>>,
     barred_keys: Option<Vec<PublicKey>>,
     /// The numbers of the records that were sent, and still wait for a block to carry them.
-    waiting_record_epochs: Vec<Epoch>,
+    pending_record_epochs: Vec<Epoch>,
 }
 
 impl SentDirectives {
@@ -110,7 +110,7 @@ impl SentDirectives {
         }
 
         let keys = discovery::barred_keys(state);
-        if versions.supports_charter && self.barred_keys.as_ref() != Some(&keys) {
+        if versions.supports_owners_charter && self.barred_keys.as_ref() != Some(&keys) {
             self.barred_keys = Some(keys.clone());
             directives.push(Directive::Bar { keys });
         }
@@ -120,14 +120,14 @@ impl SentDirectives {
         let pending = chain.and_then(|chain| chain.pending_epoch_record.as_ref());
         let earlier_proposal = chain
             .and_then(TrackedChain::open_proposal)
-            .map(|proposal| proposal.signed)
+            .map(|proposal| proposal.signed_record)
             .filter(|proposal| Some(*proposal) != pending);
-        let already_sent = std::mem::take(&mut self.waiting_record_epochs);
+        let already_sent = std::mem::take(&mut self.pending_record_epochs);
         for signed in earlier_proposal.into_iter().chain(pending) {
             if !can_send_record(signed, versions) {
                 continue;
             }
-            self.waiting_record_epochs.push(signed.record.number);
+            self.pending_record_epochs.push(signed.record.number);
             if !already_sent.contains(&signed.record.number) {
                 directives.push(record_directive(signed));
             }
@@ -140,7 +140,7 @@ impl SentDirectives {
 /// Returns whether a record has its signature, and a node with these `versions` can read it.
 fn can_send_record(signed: &SignedRecord, versions: &SupportedVersions) -> bool {
     let supports_kind = match &signed.record.kind {
-        RecordKind::Fork(_) => versions.fork > Fork::PRAGUE,
+        RecordKind::Fork(_) => versions.newest_fork > Fork::PRAGUE,
         RecordKind::Params(change) => versions.newest_params_version >= change.version(),
         _ => true,
     };
@@ -252,7 +252,7 @@ impl ControlStreamHandler<'_> {
         }
 
         if access::check_access(self.state, &node.record).is_ok() {
-            directives.extend(sent.take_changes(self.state, &node.record.versions));
+            directives.extend(sent.take_changes(self.state, &node.record.supported_versions));
         }
 
         // A node obeys this registry because the chain's owners have appointed its key. A node that
@@ -269,7 +269,7 @@ impl ControlStreamHandler<'_> {
 
         directives.extend(self.state.nodes.take_queued_directives(&stream.label));
 
-        let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
+        let chain_id = chain.map_or(0, |chain| chain.genesis_document.chain().id.0);
         let form = signatures::directive_form(self.state, self.settings, &recipient);
         let mut signed_directives = Vec::with_capacity(directives.len());
         for directive in directives {
@@ -327,11 +327,11 @@ impl ControlStreamHandler<'_> {
         let refusal = answer.refusal;
         notices::check("refusal", refusal.as_ref())?;
 
-        if let Some(recovery) = &answer.recovery {
+        if let Some(recovery) = &answer.recovery_answer {
             let seal_preview = recovery.seal_preview.as_ref();
             notices::check(
                 "veto",
-                seal_preview.and_then(|preview| preview.veto.as_ref()),
+                seal_preview.and_then(|preview| preview.seal_refusal_reason.as_ref()),
             )?;
 
             let known_starts = &self.recovery.durable().registry_starts;
@@ -357,7 +357,7 @@ impl ControlStreamHandler<'_> {
                 why.message
             ),
         }
-        Ok(answer.recovery.map(|recovery| (*recovery, refusal)))
+        Ok(answer.recovery_answer.map(|recovery| (*recovery, refusal)))
     }
 }
 
@@ -376,16 +376,17 @@ fn is_credible(answer: &RecoveryAnswer, known_starts: &[RegistryStart], generati
     let counters_left = last_of_this_generation.saturating_sub(highest_known_counter);
     let max_credible_counter = highest_known_counter + counters_left / COUNTER_GAP_DIVISOR;
 
-    let staged_ballot = answer.staged.as_ref().map(|staged| staged.ballot);
+    let staged_ballot = answer.staged_draft.as_ref().map(|staged| staged.ballot);
     let ballots = || answer.promised_ballot.into_iter().chain(staged_ballot);
 
     let are_starts_credible = answer
         .newest_registry_start
         .into_iter()
-        .chain(ballots().map(|ballot| ballot.start))
+        .chain(ballots().map(|ballot| ballot.registry_start))
         .all(|start| start.start_number <= max_credible_counter);
     let are_attempts_credible = ballots().all(|ballot| {
-        ballot.attempt <= MAX_ATTEMPTS || ballot.start.start_number <= last_of_earlier_generations
+        ballot.attempt <= MAX_ATTEMPTS
+            || ballot.registry_start.start_number <= last_of_earlier_generations
     });
     are_starts_credible && are_attempts_credible
 }

@@ -54,13 +54,13 @@ const EXPIRY_SLACK_BLOCKS: u64 = 5;
 #[derive(Clone, Debug)]
 pub struct TrackedChain {
     /// Genesis document.
-    pub document: GenesisDocument,
+    pub genesis_document: GenesisDocument,
     /// The keys that may sign its records.
     authorities: GenesisAuthorities,
     /// Every record that was ever signed, by number; some are void.
     pub epoch_records: BTreeMap<Epoch, SignedRecord>,
     /// The validator set of each record.
-    sets: ValidatorSets,
+    validator_sets: ValidatorSets,
     /// For each proposal, the change that it proposes and the epoch that it succeeds.
     proposed_changes: BTreeMap<Epoch, (ProposedChange, Epoch)>,
     /// For the hash of each record whose epoch has ended, the epoch that followed it.
@@ -68,7 +68,7 @@ pub struct TrackedChain {
     /// The owners of the epochs up to the one in force.
     pub ownership_history: OwnershipHistory,
     /// Keys that a record has named as validators.
-    seat_spans: BTreeMap<PublicKey, ValidatorEpochSpan>,
+    seated_epochs_by_validator: BTreeMap<PublicKey, ValidatorEpochSpan>,
     /// The newest restart record.
     last_restart_epoch: Option<Epoch>,
     /// Height and hash of the blocks that recovery and forced records made final.
@@ -84,13 +84,13 @@ pub struct TrackedChain {
     /// The last parameter record in the lineage.
     pub last_params_epoch: Option<Epoch>,
     /// Highest version of the parameter records in the lineage; 0 if there are none.
-    pub params_version: u32,
+    pub highest_params_record_version: u32,
     /// Whether the lineage reaches back to the genesis. After a restart from a snapshot it does
     /// not.
     pub has_all_records: bool,
     /// Whether the lineage starts with a restart record that is signed in the short form. An
     /// earlier record, which this store lacks, must then have enabled that form.
-    starts_with_short_form_restart: bool,
+    is_first_restart_short_signed: bool,
     /// The newest signed record, if it is not in force yet. A block may still carry the planned
     /// records that it replaced: see [`Self::carriable_records`].
     pub pending_epoch_record: Option<SignedRecord>,
@@ -140,15 +140,15 @@ pub enum PendingRecordOutcome {
 impl TrackedChain {
     /// Creates the chain from its genesis document and the signed record of its first epoch.
     pub fn new(document: GenesisDocument, record: SignedRecord) -> Self {
-        let rule = document.axolotl().quorum;
+        let rule = document.axolotl().quorum_rule;
         let validators = ValidatorSet::new(&document.chain(), &record.record, rule);
         let number = record.record.number;
         let members = validators.members().iter();
         let named = members.map(|member| (member.public_key, ValidatorEpochSpan::of(number)));
 
         Self {
-            sets: [(number, validators.clone())].into(),
-            seat_spans: named.collect(),
+            validator_sets: [(number, validators.clone())].into(),
+            seated_epochs_by_validator: named.collect(),
             last_restart_epoch: (record.record.kind == RecordKind::Restart).then_some(number),
             blocks_finalized_by_recovery: BTreeSet::new(),
             proposed_changes: BTreeMap::new(),
@@ -157,11 +157,11 @@ impl TrackedChain {
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
             last_params_epoch: None,
-            params_version: 0,
+            highest_params_record_version: 0,
             has_all_records: true,
-            starts_with_short_form_restart: false,
+            is_first_restart_short_signed: false,
             timeline_first_epoch: Epoch(0),
-            document,
+            genesis_document: document,
             epoch_records: [(number, record)].into(),
             validators,
             forks: ForkSchedule::default(),
@@ -174,11 +174,15 @@ impl TrackedChain {
     pub fn add(&mut self, signed: SignedRecord) {
         let record = &signed.record;
         let number = record.number;
-        let set = ValidatorSet::new(&self.document.chain(), record, self.validators.rule());
+        let set = ValidatorSet::new(
+            &self.genesis_document.chain(),
+            record,
+            self.validators.rule(),
+        );
 
         for member in set.members() {
             let span = self
-                .seat_spans
+                .seated_epochs_by_validator
                 .entry(member.public_key)
                 .or_insert(ValidatorEpochSpan::of(number));
             span.first = span.first.min(number);
@@ -187,10 +191,10 @@ impl TrackedChain {
         if record.kind == RecordKind::Restart {
             self.last_restart_epoch = self.last_restart_epoch.max(Some(number));
         }
-        self.sets.insert(number, set);
+        self.validator_sets.insert(number, set);
 
         let predecessor = self
-            .sets
+            .validator_sets
             .values()
             .rfind(|set| set.record_hash() == record.predecessor_hash);
         if let Some(predecessor) = predecessor
@@ -214,7 +218,7 @@ impl TrackedChain {
     /// Puts a signed record into force, and recomputes everything that follows from the lineage:
     /// that record and all its predecessors.
     pub fn enter(&mut self, epoch: Epoch) {
-        if let Some(set) = self.sets.get(&epoch) {
+        if let Some(set) = self.validator_sets.get(&epoch) {
             self.validators = set.clone();
         }
 
@@ -240,7 +244,7 @@ impl TrackedChain {
 
         self.forks = self.forks_in_force();
         (self.params, self.last_params_epoch) = self.params_in_force();
-        self.params_version = self
+        self.highest_params_record_version = self
             .lineage()
             .filter_map(|record| record.kind.params())
             .map(ParamsChange::version)
@@ -249,7 +253,7 @@ impl TrackedChain {
 
         let oldest_epoch = self.lineage().last().map(|record| record.number);
         self.has_all_records = oldest_epoch == Some(Epoch(0));
-        self.starts_with_short_form_restart = oldest_epoch
+        self.is_first_restart_short_signed = oldest_epoch
             .and_then(|number| self.epoch_records.get(&number))
             .is_some_and(|signed| self.is_short_form_restart(signed));
     }
@@ -263,29 +267,29 @@ impl TrackedChain {
         let appointed_key = signed
             .appointment
             .as_ref()
-            .map(|appointment| appointment.key);
+            .map(|appointment| appointment.authority_key);
         let Some(signer) = appointed_key.or(self.authorities.first_authority_key) else {
             return false;
         };
-        signed.form(&self.document.chain(), &signer) == Some(SignatureForm::Short)
+        signed.form(&self.genesis_document.chain(), &signer) == Some(SignatureForm::Short)
     }
 
     /// Returns whether the chain has adopted the short form of signatures.
     pub fn uses_short_signatures(&self) -> bool {
-        self.params.newest().short_signatures || self.starts_with_short_form_restart
+        self.params.newest().authority_signs_short_form || self.is_first_restart_short_signed
     }
 
     /// Returns the bytes that the authority must sign for a new record.
     pub fn bytes_to_sign(&self, record: &EpochRecord) -> Vec<u8> {
         let form =
             SignatureForm::short_if(self.uses_short_signatures() || record.enables_short_form());
-        record.signable(&self.document.chain()).bytes(form)
+        record.signable(&self.genesis_document.chain()).bytes(form)
     }
 
     /// Returns the records that took force, from the current one back to the oldest in the store.
     fn lineage(&self) -> impl Iterator<Item = &EpochRecord> {
         let mut next_hash = self.validators.record_hash();
-        let sets = self.sets.range(..=self.validators.epoch()).rev();
+        let sets = self.validator_sets.range(..=self.validators.epoch()).rev();
         sets.filter_map(move |(epoch, set)| {
             let signed = self.epoch_records.get(epoch)?;
             if set.record_hash() != next_hash {
@@ -310,7 +314,7 @@ impl TrackedChain {
             })
             .collect();
 
-        let genesis_fork = Fork::of_genesis(&self.document);
+        let genesis_fork = Fork::of_genesis(&self.genesis_document);
         let mut forks = ForkSchedule::default();
         for (change, height) in changes_newest_first.into_iter().rev() {
             forks = forks
@@ -330,7 +334,7 @@ impl TrackedChain {
 
         // Pass height 0 for the block that carried each record. The true height is unknown here,
         // and does not matter: a change without an activation height is in force once its epoch is.
-        let mut params = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
+        let mut params = ParamsSchedule::from(ChainParams::of_genesis(&self.genesis_document));
         for (_, change) in changes_newest_first.iter().rev() {
             params = params.with_change_unchecked(change, Height(0));
         }
@@ -343,7 +347,7 @@ impl TrackedChain {
     pub fn proposal(&self, epoch: Epoch) -> Option<TrackedGovernanceProposal<'_>> {
         let (change, old_epoch) = self.proposed_changes.get(&epoch)?;
         let signed = self.epoch_records.get(&epoch)?;
-        let old_set = self.sets.get(old_epoch)?;
+        let old_set = self.validator_sets.get(old_epoch)?;
 
         let successor = self
             .successors_by_record_hash
@@ -368,7 +372,7 @@ impl TrackedChain {
                 .any(|waiting| waiting.record.number == epoch);
 
         let proposal = TrackedGovernanceProposal {
-            signed,
+            signed_record: signed,
             preceding_validator_set: old_set,
             change,
             outcome: GovernanceProposalOutcome::Open,
@@ -394,7 +398,7 @@ impl TrackedChain {
 
     /// Returns the open proposal, if it is a parameter record.
     pub fn waiting_params(&self) -> Option<(&EpochRecord, &ParamsChange)> {
-        let record = &self.open_proposal()?.signed.record;
+        let record = &self.open_proposal()?.signed_record.record;
         Some((record, record.kind.params()?))
     }
 
@@ -409,7 +413,7 @@ impl TrackedChain {
             .filter(|(_, epoch)| **epoch > after)
             .filter_map(|(previous_epoch, epoch)| {
                 let signed = self.epoch_records.get(epoch)?;
-                let previous_set = self.sets.get(previous_epoch)?;
+                let previous_set = self.validator_sets.get(previous_epoch)?;
                 changes_owners(previous_set, &signed.record).then_some(signed)
             })
             .collect()
@@ -429,12 +433,12 @@ impl TrackedChain {
 
     /// Returns whether any record names this key as a validator.
     pub fn has_named(&self, key: &PublicKey) -> bool {
-        self.seat_spans.contains_key(key)
+        self.seated_epochs_by_validator.contains_key(key)
     }
 
     /// Returns the label under which a key has a seat in an epoch.
     pub(crate) fn label_in(&self, epoch: Epoch, key: &PublicKey) -> Option<&NodeId> {
-        let mut members = self.sets.get(&epoch)?.members().iter();
+        let mut members = self.validator_sets.get(&epoch)?.members().iter();
         let member = members.find(|member| member.public_key == *key)?;
         Some(&member.node_id)
     }
@@ -446,7 +450,7 @@ impl TrackedChain {
 
     /// Returns whether any record names a validator with this label.
     pub fn has_validator_with_label(&self, label: &NodeId) -> bool {
-        self.sets
+        self.validator_sets
             .values()
             .flat_map(ValidatorSet::members)
             .any(|member| member.node_id == *label)
@@ -505,7 +509,7 @@ impl TrackedChain {
                 proposal.may_take_effect()
                     && matches!(proposal.change, ProposedChange::Owners { .. })
             })
-            .filter_map(|proposal| proposal.signed.record.ownership.as_deref());
+            .filter_map(|proposal| proposal.signed_record.record.ownership.as_deref());
         self.validators.ownership().into_iter().chain(proposed)
     }
 
@@ -558,14 +562,14 @@ impl TrackedChain {
             .map(|signed| signed.record.number);
 
         KnownEpochs {
-            chain: self.document.chain(),
-            sets: &self.sets,
-            origin: self.document.origin(),
+            chain: self.genesis_document.chain(),
+            validator_sets: &self.validator_sets,
+            genesis_height: self.genesis_document.origin(),
             blocks_finalized_by_recovery: &self.blocks_finalized_by_recovery,
             in_force: self.validators.epoch(),
-            newest_planned,
-            oldest_planned,
-            pending_recovery,
+            newest_pending_planned_epoch: newest_planned,
+            oldest_pending_planned_epoch: oldest_planned,
+            pending_recovery_epoch: pending_recovery,
             authorities: &self.authorities,
         }
     }
@@ -586,7 +590,7 @@ impl TrackedChain {
         &self,
         epoch: Epoch,
     ) -> impl Iterator<Item = (&ValidatorSet, &SignedRecord)> {
-        let sets = self.sets.range(epoch..);
+        let sets = self.validator_sets.range(epoch..);
         sets.filter_map(|(_, set)| self.with_successor(set))
     }
 
@@ -596,10 +600,13 @@ impl TrackedChain {
         key: PublicKey,
         epoch: Epoch,
     ) -> impl Iterator<Item = (&ValidatorSet, &SignedRecord)> {
-        let span = self.seat_spans.get(&key).filter(|span| epoch <= span.last);
+        let span = self
+            .seated_epochs_by_validator
+            .get(&key)
+            .filter(|span| epoch <= span.last);
 
         span.into_iter()
-            .flat_map(move |span| self.sets.range(epoch.max(span.first)..=span.last))
+            .flat_map(move |span| self.validator_sets.range(epoch.max(span.first)..=span.last))
             .filter(move |(_, set)| set.contains(&key))
             .filter_map(|(_, set)| self.with_successor(set))
     }
@@ -616,9 +623,13 @@ impl TrackedChain {
     /// Returns whether a quorum of a certificate's own epoch has signed it. That epoch may have
     /// ended.
     pub(crate) fn is_certified(&self, certificate: &CommitCertificate) -> bool {
-        self.sets
+        self.validator_sets
             .get(&certificate.epoch)
-            .is_some_and(|set| certificate.verify(&self.document.chain(), set).is_ok())
+            .is_some_and(|set| {
+                certificate
+                    .verify(&self.genesis_document.chain(), set)
+                    .is_ok()
+            })
     }
 
     /// Returns the last epoch that began with accepted data loss; 0 if none did.
@@ -701,7 +712,7 @@ impl TrackedChain {
 
     /// Returns the height from which a record of this kind is void, if it is signed at `head`.
     fn expiry_height(&self, kind: &RecordKind, head: Height) -> Height {
-        let change_delay_secs = self.document.axolotl().change_delay().as_secs();
+        let change_delay_secs = self.genesis_document.axolotl().change_delay().as_secs();
         let mut lifetime_blocks =
             RECORD_LIFETIME_BLOCKS + change_delay_secs * MAX_BLOCKS_PER_SECOND;
         if kind.changes_rules() && self.validators.ownership().is_some() {
@@ -715,10 +726,11 @@ impl TrackedChain {
             RecordKind::Fork(ForkChange::Cancel) => {
                 self.forks.next_activation.map(|next| next.height)
             }
-            RecordKind::Params(ParamsChange::Set(request)) => request.height,
-            RecordKind::Params(ParamsChange::Cancel | ParamsChange::Revoke) => {
-                self.params.next.map(|next| next.height)
-            }
+            RecordKind::Params(ParamsChange::Set(request)) => request.activation_height,
+            RecordKind::Params(ParamsChange::Cancel | ParamsChange::Revoke) => self
+                .params
+                .scheduled_params
+                .map(|next| next.activation_height),
             _ => None,
         };
         Height(head.0 + lifetime_blocks).min(activation_height.unwrap_or(Height(MAX_HEIGHT)))
@@ -783,7 +795,7 @@ impl TrackedChain {
                 .take_while(|proposal| {
                     proposal.preceding_validator_set.epoch() == self.validators.epoch()
                 })
-                .filter_map(|proposal| proposal.signed.record.expiry_height)
+                .filter_map(|proposal| proposal.signed_record.record.expiry_height)
                 .max();
             record.expiry_height = Some(own_expiry).max(latest_proposal_expiry);
         }
@@ -825,7 +837,7 @@ impl TrackedChain {
 
     /// Returns whether enough members of a record report that they are in its epoch.
     fn is_reported_in_force(&self, record: &EpochRecord, reports: &[NodeChainReport]) -> bool {
-        let hash = record.hash(&self.document.chain());
+        let hash = record.hash(&self.genesis_document.chain());
         let is_member =
             |key: PublicKey| record.members.iter().any(|member| member.public_key == key);
         let members_in_epoch = reports
@@ -853,7 +865,7 @@ impl TrackedChain {
     /// that the store lacks than can be Byzantine. Either the store is then older than the chain,
     /// or somebody else signs with the authority key.
     pub fn reported_unknown_epoch(&self, reports: &[NodeChainReport]) -> Option<Epoch> {
-        let chain = self.document.chain();
+        let chain = self.genesis_document.chain();
         let is_in_store = |report: &NodeChainReport| {
             self.epoch_records.get(&report.epoch).is_some_and(|signed| {
                 let has_same_hash = |reported| reported == signed.record.hash(&chain);

@@ -12,7 +12,7 @@ use crate::{
     types::{
         cluster_event::ClusterEvent,
         effect::{Effect, EffectCollector},
-        node::{Equivocation, NodeRecord, UndeliveredVotesSwap},
+        node::{Equivocation, NodeRecord, UnheardValidatorReplacement},
         stored::{StoreContents, StoreWrite},
     },
 };
@@ -25,7 +25,7 @@ pub const SWAP_INTERVAL: Duration = Duration::from_secs(600);
 pub struct ValidatorConduct {
     leader: Option<NodeId>,
     vote_silences: BTreeMap<PublicKey, VoteSilence>,
-    last_undelivered_votes_swap: Option<LastUndeliveredVotesSwap>,
+    last_unheard_validator_replacement: Option<LastUnheardValidatorReplacement>,
     /// For each key that equivocated, since when this process has known that, and the proof.
     equivocations: BTreeMap<PublicKey, (Now, Equivocation)>,
 }
@@ -33,9 +33,9 @@ pub struct ValidatorConduct {
 impl ValidatorConduct {
     pub(crate) fn restored(stored: &StoreContents, wall_ms: u64) -> Self {
         let last_swap = stored
-            .last_undelivered_votes_swap
+            .last_unheard_validator_replacement
             .clone()
-            .map(|swap| LastUndeliveredVotesSwap::restored(swap, wall_ms));
+            .map(|swap| LastUnheardValidatorReplacement::restored(swap, wall_ms));
         let equivocations = stored
             .equivocations
             .iter()
@@ -45,7 +45,7 @@ impl ValidatorConduct {
         Self {
             leader: None,
             vote_silences: BTreeMap::new(),
-            last_undelivered_votes_swap: last_swap,
+            last_unheard_validator_replacement: last_swap,
             equivocations,
         }
     }
@@ -60,8 +60,8 @@ impl ValidatorConduct {
     }
 
     /// Returns the last replacement of a running validator whose votes did not arrive.
-    pub(crate) fn last_swap(&self) -> Option<&LastUndeliveredVotesSwap> {
-        self.last_undelivered_votes_swap.as_ref()
+    pub(crate) fn last_swap(&self) -> Option<&LastUnheardValidatorReplacement> {
+        self.last_unheard_validator_replacement.as_ref()
     }
 
     /// Returns the keys that signed two conflicting messages, and since when that is known.
@@ -72,12 +72,16 @@ impl ValidatorConduct {
     /// Returns whether this node lost its seat in the last swap, and has not restarted since. If it
     /// got a seat again, its votes would probably still not arrive.
     pub fn was_swapped_out_and_not_restarted(&self, record: &NodeRecord) -> bool {
-        self.last_undelivered_votes_swap.as_ref().is_some_and(
-            |LastUndeliveredVotesSwap { swap, .. }| {
-                swap.replaced == record.public_key
-                    && swap.replaced_node_incarnation == record.incarnation
-            },
-        )
+        self.last_unheard_validator_replacement
+            .as_ref()
+            .is_some_and(
+                |LastUnheardValidatorReplacement {
+                     replacement: swap, ..
+                 }| {
+                    swap.replaced == record.public_key
+                        && swap.replaced_node_incarnation == record.incarnation
+                },
+            )
     }
 
     pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
@@ -91,11 +95,11 @@ impl ValidatorConduct {
     /// Stores a swap that has just been decided.
     pub(crate) fn record_swap(
         &mut self,
-        last_swap: LastUndeliveredVotesSwap,
+        last_swap: LastUnheardValidatorReplacement,
         out: &mut EffectCollector,
     ) {
-        out.persist(StoreWrite::LostVotesSwap(last_swap.swap.clone()));
-        self.last_undelivered_votes_swap = Some(last_swap);
+        out.persist(StoreWrite::LostVotesSwap(last_swap.replacement.clone()));
+        self.last_unheard_validator_replacement = Some(last_swap);
     }
 
     /// Stores an equivocation whose signatures were checked.
@@ -119,22 +123,22 @@ impl ValidatorConduct {
 
 /// The most recent swap, with the time at which the next one is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LastUndeliveredVotesSwap {
+pub struct LastUnheardValidatorReplacement {
     /// The swap as it is stored.
-    pub swap: UndeliveredVotesSwap,
+    pub replacement: UnheardValidatorReplacement,
     /// No other swap happens before this time, on the clock of this process.
-    pub next_swap_allowed_at: Now,
+    pub next_replacement_allowed_at: Now,
 }
 
-impl LastUndeliveredVotesSwap {
+impl LastUnheardValidatorReplacement {
     /// Restores the last swap (the replacement of a validator whose votes did not arrive) in a
     /// process that starts at the wall-clock time `wall_ms`.
-    pub(crate) fn restored(swap: UndeliveredVotesSwap, wall_ms: u64) -> Self {
+    pub(crate) fn restored(swap: UnheardValidatorReplacement, wall_ms: u64) -> Self {
         // The clock of the process starts at zero, so the remaining time is also the deadline.
         let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
         Self {
-            swap,
-            next_swap_allowed_at: SWAP_INTERVAL.saturating_sub(elapsed),
+            replacement: swap,
+            next_replacement_allowed_at: SWAP_INTERVAL.saturating_sub(elapsed),
         }
     }
 }

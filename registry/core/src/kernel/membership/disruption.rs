@@ -31,7 +31,7 @@ pub struct DisruptionTracker {
     /// The budget that the runtime has applied; `None` if it has applied none.
     applied_budget: Option<DisruptionBudget>,
     /// Members of a record that will be signed once the runtime has applied a budget for them.
-    members_awaiting_budget: Option<Vec<Member>>,
+    members_awaiting_disruption_budget: Option<Vec<Member>>,
 }
 
 impl DisruptionTracker {
@@ -41,22 +41,22 @@ impl DisruptionTracker {
 
     /// Returns the members of the record that waits for its budget.
     pub(crate) fn waiting_members(&self) -> Option<&[Member]> {
-        self.members_awaiting_budget.as_deref()
+        self.members_awaiting_disruption_budget.as_deref()
     }
 
     /// Records that a record with these members waits for its budget.
     pub(crate) fn set_waiting_members(&mut self, members: &[Member]) {
-        self.members_awaiting_budget = Some(members.to_vec());
+        self.members_awaiting_disruption_budget = Some(members.to_vec());
     }
 
     /// Records that the runtime has applied `budget`. Returns whether a record is waiting.
     pub(crate) fn on_budget_applied(&mut self, budget: DisruptionBudget) -> bool {
         self.applied_budget = Some(budget);
-        self.members_awaiting_budget.is_some()
+        self.members_awaiting_disruption_budget.is_some()
     }
 
     /// Forgets the waiting record, because it can be signed now or is no longer planned.
     pub(crate) fn clear_waiting_members(&mut self) {
-        self.members_awaiting_budget = None;
+        self.members_awaiting_disruption_budget = None;
     }
 }

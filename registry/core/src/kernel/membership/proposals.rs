@@ -34,7 +34,7 @@ pub enum GovernanceProposalOutcome<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct TrackedGovernanceProposal<'a> {
     /// The record, with the approvals that validators have reported.
-    pub signed: &'a SignedRecord,
+    pub signed_record: &'a SignedRecord,
     /// The validator set that the record succeeds.
     pub preceding_validator_set: &'a ValidatorSet,
     /// The change that the record proposes.
@@ -46,12 +46,12 @@ pub struct TrackedGovernanceProposal<'a> {
 impl<'a> TrackedGovernanceProposal<'a> {
     /// Returns the number of the record.
     pub fn epoch(&self) -> Epoch {
-        self.signed.record.number
+        self.signed_record.record.number
     }
 
     /// Describes the change.
     pub fn describe(&self) -> String {
-        describe(self.preceding_validator_set, &self.signed.record)
+        describe(self.preceding_validator_set, &self.signed_record.record)
     }
 
     /// Returns whether the change may still take effect, by this record or by a reissued one.
@@ -66,12 +66,13 @@ impl<'a> TrackedGovernanceProposal<'a> {
     /// Returns whether the owners must approve this proposal, and the approvals in the store fall
     /// short of a supermajority of seats. Those approvals were verified when they were stored.
     pub fn lacks_owner_approvals(&self) -> bool {
-        let Some(ownership) = deciding_owners(self.preceding_validator_set, &self.signed.record)
+        let Some(ownership) =
+            deciding_owners(self.preceding_validator_set, &self.signed_record.record)
         else {
             return false;
         };
 
-        let approvals = &self.signed.approvals;
+        let approvals = &self.signed_record.approvals;
         let approving_seats: usize = ownership
             .owners
             .iter()
@@ -106,7 +107,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
         successor: &'a EpochRecord,
         next_change: Option<&ProposedChange>,
     ) -> GovernanceProposalOutcome<'a> {
-        let record = &self.signed.record;
+        let record = &self.signed_record.record;
         if successor.number == record.number {
             return GovernanceProposalOutcome::InForce;
         }
@@ -135,7 +136,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
 
         // A proposal without a charter (the owners' rules of governance) may come from an older
         // release, which never proposed a void change again. So do not repeat it.
-        if self.signed.record.charter().is_none() {
+        if self.signed_record.record.charter().is_none() {
             return false;
         }
 
@@ -151,7 +152,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
     /// Returns whether `successor` is a withdrawal in the form of releases without charters: a
     /// planned record that changes neither members nor owners.
     fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
-        self.signed.record.ownership.is_some()
+        self.signed_record.record.ownership.is_some()
             && self.preceding_validator_set.charter().is_none()
             && successor.kind == RecordKind::Planned
             && successor.members == self.preceding_validator_set.members()

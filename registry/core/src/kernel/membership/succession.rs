@@ -52,7 +52,7 @@ impl SuccessorRecordPoll {
         signed: SignedRecord,
     ) -> Option<SignedRecord> {
         let record = &signed.record;
-        let chain_ref = chain.document.chain();
+        let chain_ref = chain.genesis_document.chain();
         let in_force = &chain.validators;
 
         let is_plausible = in_force.contains(&key)
@@ -62,7 +62,7 @@ impl SuccessorRecordPoll {
             && check_members(record).is_ok()
             && chain
                 .authorities()
-                .signer_among(&chain_ref, chain.epochs().sets, &signed)
+                .signer_among(&chain_ref, chain.epochs().validator_sets, &signed)
                 .is_some();
         if !is_plausible {
             tracing::debug!(%key, epoch = %record.number, "an answer about the next epoch does not fit");

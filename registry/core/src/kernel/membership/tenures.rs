@@ -34,7 +34,9 @@ impl OwnershipHistory {
             }
 
             let seats = record.members.iter().zip(&ownership.seats);
-            for (member, seat) in seats.filter(|(_, seat)| seat.tenure != SeatEntitlement::Vacant) {
+            for (member, seat) in
+                seats.filter(|(_, seat)| seat.entitlement != SeatEntitlement::Vacant)
+            {
                 tenures
                     .last_owner_by_node
                     .entry(member.public_key)

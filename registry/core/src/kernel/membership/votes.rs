@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
     Height, NodeId, PublicKey, ValidatorSet,
-    registry_api::{NodeSymptom, SymptomCode, VoteReport},
+    registry_api::{NodeVotingFault, VoteReport, VotingFaultCode},
 };
 
 use crate::{Now, mutant};
@@ -67,24 +67,24 @@ pub struct VoteSilence {
     pub missed_heights: u64,
     /// Whether the newest reports confirm the silence. Otherwise it is carried over from earlier
     /// reports, because too few members report that the votes arrive again.
-    pub is_confirmed: bool,
+    pub is_confirmed_by_newest_reports: bool,
 }
 
 impl VoteSilence {
     /// Returns the symptom that the status shows for this member.
-    pub fn symptom(&self, now: Now) -> NodeSymptom {
+    pub fn symptom(&self, now: Now) -> NodeVotingFault {
         let age = now.saturating_sub(self.last_vote_at);
         let reporters: Vec<&str> = self.reporters.iter().map(NodeId::as_str).collect();
-        NodeSymptom {
-            code: SymptomCode::NotVoting,
-            text: format!(
+        NodeVotingFault {
+            code: VotingFaultCode::NotVoting,
+            description: format!(
                 "its votes have not reached {} for {} s, the last was for height {}; check the network between them, and the \
                  node's log",
                 reporters.join(", "),
                 age.as_secs(),
                 self.last_vote_height
             ),
-            height: self.last_vote_height,
+            last_vote_or_equivocation_height: self.last_vote_height,
             last_vote_age_ms: age.as_millis() as u64,
             reporters: self.reporters.clone(),
         }
@@ -97,7 +97,7 @@ struct VoteSilenceTally<'a> {
     /// The members that miss its votes, except for the leader, each with its report.
     silence_reports: Vec<(&'a VoteReporter<'a>, &'a VoteReport)>,
     /// Number of members that receive its votes, except for the leader.
-    members_receiving_votes: usize,
+    non_leaders_receiving_votes: usize,
     /// Whether the leader receives its votes.
     is_received_by_leader: bool,
 }
@@ -152,7 +152,7 @@ pub fn find_silent_members(
             } else if misses_votes {
                 tally.silence_reports.push((reporter, report));
             } else {
-                tally.members_receiving_votes += 1;
+                tally.non_leaders_receiving_votes += 1;
             }
         }
     }
@@ -170,14 +170,15 @@ pub fn find_silent_members(
         let key = member.public_key;
         let tally = tallies.remove(&key).unwrap_or_default();
         let is_silent = if n <= MAX_UNANIMOUS_SET_SIZE {
-            !tally.silence_reports.is_empty() && tally.members_receiving_votes == 0
+            !tally.silence_reports.is_empty() && tally.non_leaders_receiving_votes == 0
         } else {
             let is_contradicted =
-                tally.members_receiving_votes >= min_reports && !mutant!(OneReportCounts);
+                tally.non_leaders_receiving_votes >= min_reports && !mutant!(OneReportCounts);
             tally.silence_reports.len() >= min_reports && !is_contradicted
         };
-        let is_proven_voting =
-            tally.members_receiving_votes + usize::from(tally.is_received_by_leader) >= min_reports;
+        let is_proven_voting = tally.non_leaders_receiving_votes
+            + usize::from(tally.is_received_by_leader)
+            >= min_reports;
 
         // A member that was silent stays so, as unconfirmed, until enough others receive its votes.
         let earlier_silence = earlier_silences.get(&key);
@@ -185,7 +186,7 @@ pub fn find_silent_members(
             silences.insert(key, confirmed_silence(&tally, earlier_silence, now));
         } else if !is_proven_voting && let Some(earlier_silence) = earlier_silence {
             let unconfirmed = VoteSilence {
-                is_confirmed: false,
+                is_confirmed_by_newest_reports: false,
                 ..earlier_silence.clone()
             };
             silences.insert(key, unconfirmed);
@@ -210,7 +211,7 @@ fn confirmed_silence(
 ) -> VoteSilence {
     let reports = || tally.silence_reports.iter();
 
-    let last_vote_height = reports().map(|(_, report)| report.height).max();
+    let last_vote_height = reports().map(|(_, report)| report.last_vote_height).max();
     let last_vote_at = reports()
         .map(|(reporter, report)| {
             let age = std::time::Duration::from_millis(report.last_vote_age_ms);
@@ -218,7 +219,7 @@ fn confirmed_silence(
         })
         .max();
     let missed_heights = reports()
-        .map(|(reporter, report)| reporter.head.0.saturating_sub(report.height.0))
+        .map(|(reporter, report)| reporter.head.0.saturating_sub(report.last_vote_height.0))
         .min();
 
     VoteSilence {
@@ -229,7 +230,7 @@ fn confirmed_silence(
             .map(|(reporter, _)| reporter.label.clone())
             .collect(),
         missed_heights: missed_heights.unwrap_or_default(),
-        is_confirmed: true,
+        is_confirmed_by_newest_reports: true,
     }
 }
 

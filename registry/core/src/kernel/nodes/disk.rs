@@ -65,7 +65,7 @@ pub(crate) struct DiskForecastContext {
     pub has_bulk_fetching_node: bool,
     /// The growth of the other nodes' data on this disk, in bytes per day. Set only for a shared
     /// disk, to which other programs may write too.
-    pub neighbour_bytes_per_day: Option<u64>,
+    pub other_nodes_bytes_per_day: Option<u64>,
 }
 
 /// The growth of one node's disk, and the forecast that follows from it.
@@ -77,7 +77,7 @@ pub struct DiskTrend {
     /// The completed samples of the window, oldest first.
     samples: VecDeque<GrowthSample>,
     growth: Option<DiskGrowth>,
-    full_in: Option<Duration>,
+    time_until_full: Option<Duration>,
     will_be_full_soon: bool,
 }
 
@@ -113,8 +113,8 @@ impl DiskTrend {
             self.accumulating_sample.duration += received_at.saturating_sub(previous.received_at);
             self.accumulating_sample.added_disk_bytes +=
                 used_bytes(&resources) as f64 - used_bytes(&previous.resources) as f64;
-            self.accumulating_sample.added_data_bytes +=
-                resources.data_bytes as f64 - previous.resources.data_bytes as f64;
+            self.accumulating_sample.added_data_bytes += resources.data_directory_bytes as f64
+                - previous.resources.data_directory_bytes as f64;
         }
 
         if self.accumulating_sample.duration >= context.forecast_window / MAX_SAMPLES {
@@ -141,13 +141,13 @@ impl DiskTrend {
 
     /// Recomputes the time until the disk is full, and whether that calls for a warning.
     fn update_forecast(&mut self, resources: &NodeResourceUsage, context: DiskForecastContext) {
-        self.full_in = self
+        self.time_until_full = self
             .growth
             .and_then(|growth| time_until_full(resources, context.data_limit_bytes, growth));
 
         // A second forecast leaves out what other programs write to a shared disk.
         let filled_by_nodes_in = self.growth.and_then(|growth| {
-            let disk_bytes_per_day = match context.neighbour_bytes_per_day {
+            let disk_bytes_per_day = match context.other_nodes_bytes_per_day {
                 Some(neighbours) => neighbours
                     .saturating_add(growth.data_bytes_per_day)
                     .min(growth.disk_bytes_per_day),
@@ -170,7 +170,7 @@ impl DiskTrend {
         };
         let nodes_fill_disk_soon = filled_by_nodes_in.is_some_and(|time| time < threshold);
         let is_almost_full = self
-            .full_in
+            .time_until_full
             .is_some_and(|time| time < threshold / SHARED_DISK_DIVISOR);
         self.will_be_full_soon = nodes_fill_disk_soon || is_almost_full;
     }
@@ -183,7 +183,7 @@ impl DiskTrend {
     /// Returns the time until no space is left; `None` if usage does not grow, or while there are
     /// too few samples.
     pub fn full_in(&self) -> Option<Duration> {
-        self.full_in
+        self.time_until_full
     }
 
     /// Returns whether the space will be used up soon enough for a warning.
@@ -242,7 +242,7 @@ fn time_until_full(
 
     let until_disk_full = seconds_to_fill(resources.disk_free_bytes, growth.disk_bytes_per_day);
     let until_limit_reached = limit.and_then(|limit| {
-        let bytes_below_limit = limit.saturating_sub(resources.data_bytes);
+        let bytes_below_limit = limit.saturating_sub(resources.data_directory_bytes);
         seconds_to_fill(bytes_below_limit, growth.data_bytes_per_day)
     });
 
@@ -266,7 +266,10 @@ pub(crate) fn is_same_disk(one: &NodeResourceUsage, other: &NodeResourceUsage) -
 
 /// Returns whether a node is fetching data in bulk, by block sync, state sync or backfill.
 pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -> bool {
-    let is_in_state_sync = matches!(heartbeat.catching_up, Some(CatchUpProgress::State { .. }));
+    let is_in_state_sync = matches!(
+        heartbeat.catch_up_progress,
+        Some(CatchUpProgress::State { .. })
+    );
 
     // A backfill counts only while it makes progress, because it may wait for blocks indefinitely.
     let has_backfilled =
@@ -285,7 +288,7 @@ pub(crate) fn free_and_total_bytes(
     let total = resources.disk_total_bytes;
     match limit {
         Some(limit) => (
-            free.min(limit.saturating_sub(resources.data_bytes)),
+            free.min(limit.saturating_sub(resources.data_directory_bytes)),
             total.min(limit),
         ),
         None => (free, total),

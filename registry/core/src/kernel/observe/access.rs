@@ -26,7 +26,7 @@ pub(crate) fn last_owner<'a>(state: &'a KernelState, node: &PublicKey) -> Option
             chain
                 .ownership_history
                 .name_by_owner_key
-                .get(&endorsement.owner)
+                .get(&endorsement.owner_key)
         });
     let former_seat_owner = chain.ownership_history.last_owner_by_node.get(node);
 
@@ -53,7 +53,7 @@ pub(crate) fn is_expelled(state: &KernelState, node: &PublicKey) -> bool {
 pub(crate) fn is_barred(state: &KernelState, key: &PublicKey) -> bool {
     let is_revoked_and_removed = state.nodes.by_key(key).is_some_and(|node| {
         node.record.approval == SeatApproval::Revoked
-            && node.record.leaving == Some(DepartureKind::Delete)
+            && node.record.requested_departure == Some(DepartureKind::Delete)
     });
     let is_barred_by_operator = is_revoked_and_removed && !state.membership.has_or_gets_seat(key);
 

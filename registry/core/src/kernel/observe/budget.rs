@@ -25,7 +25,7 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
         .chain(chain.carriable_records());
     let possible_sets: Vec<&[Member]> = signed_records
         .map(|signed| signed.record.members.as_slice())
-        .chain(state.disruption.waiting_members())
+        .chain(state.disruption_budget_tracker.waiting_members())
         .chain([chain.validators.members()])
         .collect();
 

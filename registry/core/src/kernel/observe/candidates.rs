@@ -50,8 +50,9 @@ pub(crate) fn candidates(
                 Some(why) => CandidateStage::NotReady(why),
                 None => stage(node, health),
             },
-            instance: managed.map(|managed| (managed.record.label.clone(), managed.record.origin)),
-            surplus_since: None,
+            instance: managed
+                .map(|managed| (managed.record.label.clone(), managed.record.created_by)),
+            not_needed_since: None,
         });
     }
 
@@ -72,8 +73,8 @@ pub(crate) fn candidates(
             member: None,
             zone: managed.zone().cloned(),
             stage: CandidateStage::NotReady(why),
-            instance: Some((label.clone(), managed.record.origin)),
-            surplus_since: None,
+            instance: Some((label.clone(), managed.record.created_by)),
+            not_needed_since: None,
         });
     }
 
@@ -83,12 +84,15 @@ pub(crate) fn candidates(
 /// Returns whether a registered node is allowed and fit to take a seat, and is not departing.
 fn is_eligible(state: &KernelState, node: &Node) -> bool {
     let record = &node.record;
-    let is_allowed = !record.observer && state.may_validate(record);
-    let is_departing =
-        record.superseded_by.is_some() || record.leaving.is_some() || was_removed(state, record);
+    let is_allowed = !record.is_observer && state.may_validate(record);
+    let is_departing = record.superseded_by.is_some()
+        || record.requested_departure.is_some()
+        || was_removed(state, record);
     let is_faulty = reports_unfit(node)
         || node.has_lost_data()
-        || state.conduct.was_swapped_out_and_not_restarted(record);
+        || state
+            .validator_conduct
+            .was_swapped_out_and_not_restarted(record);
 
     is_allowed && !is_departing && !is_faulty
 }
@@ -128,9 +132,8 @@ fn is_running_or_expected(
         }
         // A node that the operator has drained (taken out of service) does not count even if it
         // runs: a delayed call of an earlier registry process may have started it.
-        Some(_) => {
-            managed.is_none_or(|managed| managed.record.stopped != Some(DeliberateStop::Drained))
-        }
+        Some(_) => managed
+            .is_none_or(|managed| managed.record.deliberate_stop != Some(DeliberateStop::Drained)),
     }
 }
 
@@ -161,7 +164,7 @@ fn find_obstacle(
 /// Returns whether an instance is expected to register a new node that may take a seat.
 fn is_unregistered_candidate(state: &KernelState, label: &NodeId, managed: &ManagedNode) -> bool {
     let will_run = managed.should_run() && !is_external_and_crash_looping(managed);
-    if !will_run || managed.record.observer {
+    if !will_run || managed.record.is_observer {
         return false;
     }
 
@@ -196,7 +199,7 @@ pub(crate) fn is_given_up(state: &KernelState, managed: &ManagedNode) -> bool {
 
 /// Returns whether a node that another tool created, such as Compose, is in a crash loop.
 fn is_external_and_crash_looping(managed: &ManagedNode) -> bool {
-    managed.record.origin == InstanceOrigin::External
+    managed.record.created_by == InstanceOrigin::External
         && managed.backoff.crash_loop_until().is_some()
 }
 
@@ -205,12 +208,15 @@ fn is_external_and_crash_looping(managed: &ManagedNode) -> bool {
 /// The node may still run, or come back with its machine. It gets no seat even so, because nothing
 /// would restart it and its data is to be deleted.
 fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
-    let Some(instance) = &record.instance else {
+    let Some(instance) = &record.instance_label else {
         return false;
     };
     match state.fleet.managed().get(instance) {
-        Some(managed) => managed.record.removing.is_some(),
-        None => state.feature_requests.removed_with_data.contains(instance),
+        Some(managed) => managed.record.removal_reason.is_some(),
+        None => state
+            .feature_requests
+            .removed_instances_with_data
+            .contains(instance),
     }
 }
 
@@ -230,7 +236,7 @@ pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts
         .fleet
         .managed()
         .values()
-        .filter(|managed| !managed.record.observer && !runs_unfit_validator(managed))
+        .filter(|managed| !managed.record.is_observer && !runs_unfit_validator(managed))
         .filter(|managed| managed.is_running() || managed.should_run())
         .count();
 
@@ -238,7 +244,7 @@ pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts
         state.fleet.managed_of(record).is_none()
             && !was_removed(state, record)
             && record.superseded_by.is_none()
-            && !record.observer
+            && !record.is_observer
             && state.may_validate(record)
     };
     let is_alive = |label: &NodeId| {

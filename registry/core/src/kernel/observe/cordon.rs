@@ -8,7 +8,7 @@ use crate::{
         feature_requests::CordonRequest,
         nodes::Node,
         planner::observed::{
-            Candidate, CandidateStage, Cordon, ObservedCluster, Seat, ValidatorCondition,
+            Candidate, CandidateStage, ObservedCluster, Seat, ValidatorCondition, ZoneCordon,
         },
         state::KernelState,
     },
@@ -29,7 +29,7 @@ pub(crate) fn excused_nodes(state: &KernelState) -> impl Iterator<Item = &Node> 
 pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node> {
     excused_nodes(state).filter(move |node| {
         let record = &node.record;
-        !record.observer
+        !record.is_observer
             && state.may_validate(record)
             && !state.membership.has_or_gets_seat(&record.public_key)
     })
@@ -37,20 +37,20 @@ pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node>
 
 /// Applies the cordon, the planned absence of a zone for maintenance, if one is requested.
 pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
-    let Some(request) = &state.feature_requests.cordon else {
+    let Some(request) = &state.feature_requests.zone_cordon else {
         return;
     };
 
     excuse_seats(state, request, observed);
     withhold_candidates(state, request, observed);
 
-    let cordon = Cordon {
+    let cordon = ZoneCordon {
         zone: request.zone.clone(),
         moves_seats_out: request.evacuates_validators,
         instances_allowed_down: excused_nodes(state)
-            .filter_map(|node| node.record.instance.clone())
+            .filter_map(|node| node.record.instance_label.clone())
             .collect(),
-        excused_spare_count: excused_spares(state).count(),
+        spares_returning_with_zone: excused_spares(state).count(),
     };
 
     // An instance that is down for the maintenance is expected back, so it must not be removed for
@@ -60,7 +60,7 @@ pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
             instance.removal_reason = None;
         }
     }
-    observed.cordon = Some(cordon);
+    observed.zone_cordon = Some(cordon);
 }
 
 /// Returns whether switching a machine off or on explains a validator's condition.
@@ -104,7 +104,7 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
         seat.zone.get_or_insert_with(|| request.zone.clone());
 
         if may_excuse && is_explained_by_maintenance(&seat.condition) {
-            seat.undelivered_votes = None;
+            seat.vote_silence = None;
             seat.condition = ValidatorCondition::Waiting {
                 why: NodeStateReason::Maintenance,
                 reevaluate_at: None,

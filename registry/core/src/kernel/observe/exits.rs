@@ -24,7 +24,13 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    if chain.document.axolotl().timing.exit_veto_ms.is_none() {
+    if chain
+        .genesis_document
+        .axolotl()
+        .timing
+        .seal_veto_after_exits_ms
+        .is_none()
+    {
         return false;
     }
 
@@ -63,7 +69,7 @@ fn has_exited_deliberately(state: &KernelState, member: &Member) -> bool {
         return false;
     };
 
-    let is_deliberate = managed.record.stopped.is_some() || mutant!(CrashSkipsProbe);
+    let is_deliberate = managed.record.deliberate_stop.is_some() || mutant!(CrashSkipsProbe);
     is_deliberate && !managed.is_running() && node.volatile.last_seen_at.is_none()
 }
 
@@ -75,7 +81,13 @@ pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> 
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    if chain.document.axolotl().timing.exit_veto_ms.is_none() {
+    if chain
+        .genesis_document
+        .axolotl()
+        .timing
+        .seal_veto_after_exits_ms
+        .is_none()
+    {
         return false;
     }
 

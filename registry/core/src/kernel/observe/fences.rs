@@ -50,7 +50,7 @@ pub(crate) fn missing_contact(state: &KernelState) -> Option<Inhibitor> {
     let has_called = |member: &&Member| {
         let node = state.nodes.by_key(&member.public_key);
         node.is_some_and(|node| {
-            node.volatile.last_seen_at.is_some() || node.volatile.earlier_process_has_called
+            node.volatile.last_seen_at.is_some() || node.volatile.has_exited_since_contact
         })
     };
     let have = set.members().iter().filter(has_called).count();
@@ -121,7 +121,7 @@ pub(crate) fn may_remove(state: &KernelState, recovery: &Recovery, label: &NodeI
         .fleet
         .managed()
         .get(label)
-        .is_some_and(|managed| managed.record.removing.is_some());
+        .is_some_and(|managed| managed.record.removal_reason.is_some());
     let is_in_draft = state
         .nodes
         .node_run_by(label)
@@ -142,7 +142,7 @@ pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
         let Some(node) = state.nodes.by_key(&member.public_key) else {
             return false;
         };
-        let Some(instance) = &node.record.instance else {
+        let Some(instance) = &node.record.instance_label else {
             return false;
         };
         // A validator whose instance now has another key ran on this machine too, even if the

@@ -19,7 +19,7 @@ pub(crate) fn genesis_candidates(state: &KernelState) -> Vec<&NodeRecord> {
         // If the genesis template names the owners' validators, no other node qualifies.
         let fits_template = state.genesis_validator_keys.is_empty()
             || state.genesis_validator_keys.contains(&record.public_key);
-        !record.observer
+        !record.is_observer
             && record.superseded_by.is_none()
             && state.may_validate(record)
             && fits_template
@@ -170,12 +170,12 @@ pub(crate) fn unapproved_nodes(
 
     let awaits_approval = |record: &NodeRecord| {
         let has_equivocated = state
-            .conduct
+            .validator_conduct
             .equivocations()
             .contains_key(&record.public_key);
-        let is_otherwise_eligible = !record.observer
+        let is_otherwise_eligible = !record.is_observer
             && record.superseded_by.is_none()
-            && record.leaving.is_none()
+            && record.requested_departure.is_none()
             && !has_equivocated;
         is_otherwise_eligible
             && record.approval == SeatApproval::Undecided

@@ -42,7 +42,7 @@ pub(crate) fn inhibitors(
 
     let awaits_first_block = state.membership.chain().is_some_and(|chain| {
         let head = state.head(now);
-        head == chain.document.origin().height() || chain.awaits_first_block(head)
+        head == chain.genesis_document.origin().height() || chain.awaits_first_block(head)
     });
     if awaits_first_block {
         inhibitors.push(Inhibitor::FirstBlock);
@@ -63,7 +63,7 @@ fn fence_inhibitor(
     // `Fenced` forbids everything, whereas `Unconfirmed` still permits restarts of nodes. Two cases
     // need running nodes: a restored store needs the validators' answers to take over, and a site
     // that its backup archive contradicts needs its nodes for the comparison with that archive.
-    let needs_running_nodes = state.provenance.is_unconfirmed()
+    let needs_running_nodes = state.store_provenance.is_unconfirmed()
         || fence
             .as_ref()
             .is_some_and(RegistryFenceReason::needs_restore);

@@ -34,7 +34,7 @@ pub(crate) fn observe_instance(
     now: Now,
 ) -> ObservedInstance {
     let label = &managed.record.label;
-    let origin = managed.record.origin;
+    let origin = managed.record.created_by;
     let node = state.nodes.node_run_by(label);
     let is_member = state.instance_has_or_gets_seat(label);
 
@@ -51,9 +51,10 @@ pub(crate) fn observe_instance(
         hung_since: node
             .filter(|node| node.is_hung())
             .and_then(|node| node.volatile.hung_since),
-        origin,
+        created_by: origin,
         is_running: managed.is_running(),
-        is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
+        is_leader: node
+            .is_some_and(|node| state.validator_conduct.leader() == Some(&node.record.label)),
         has_or_gets_seat: is_member,
         is_missing_from_runtime: managed.start_responsibility()
             == NodeStartResponsibility::CreatingTool,
@@ -100,7 +101,7 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReas
         .volatile
         .last_heartbeat
         .as_ref()
-        .is_some_and(|(_, beat)| beat.unfit_reason.is_some() || beat.data_lost);
+        .is_some_and(|(_, beat)| beat.unfit_reason.is_some() || beat.is_data_directory_lost);
 
     if reports_unfit {
         if has_conflict(state, &record.label) {
@@ -109,12 +110,15 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReas
             Some(RemovalReason::Unfit)
         }
     } else if state
-        .conduct
+        .validator_conduct
         .equivocations()
         .contains_key(&record.public_key)
     {
         Some(RemovalReason::Equivocated)
-    } else if state.conduct.was_swapped_out_and_not_restarted(record) {
+    } else if state
+        .validator_conduct
+        .was_swapped_out_and_not_restarted(record)
+    {
         Some(RemovalReason::VotesLost)
     } else if state
         .feature_requests
@@ -199,12 +203,12 @@ pub(crate) fn dismissed_nodes(state: &KernelState, verdicts: &LivenessVerdicts) 
 
     let mut labels = Vec::new();
     for (label, node) in state.nodes.all() {
-        let has_left = node.record.leaving.is_some()
+        let has_left = node.record.requested_departure.is_some()
             && !state.membership.has_or_gets_seat(&node.record.public_key);
 
         // For a node that was started by hand, only its liveness shows whether it still runs.
         let is_running = match state.fleet.managed_of(&node.record) {
-            Some(managed) => managed.is_running() && managed.record.stopped.is_none(),
+            Some(managed) => managed.is_running() && managed.record.deliberate_stop.is_none(),
             None => verdicts.get(label).is_some_and(|verdict| {
                 !matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
             }),

@@ -48,7 +48,7 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
     // Any new epoch record voids the open proposal. An owner whose key the proposal removes could
     // force such a record, by letting its validator fail or by revoking a node, and so block its
     // own removal. So ignore the replacement nodes (spares) and the revocations of such an owner.
-    let open_proposal = chain.open_proposal().map(|proposal| proposal.signed);
+    let open_proposal = chain.open_proposal().map(|proposal| proposal.signed_record);
     let proposed_ownership = open_proposal
         .and_then(|signed| signed.record.ownership.as_deref())
         .unwrap_or(ownership);
@@ -79,7 +79,7 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
                     .next()
                     .is_some()
             }),
-        is_appointment_unanchored: ownership
+        is_appointment_not_yet_on_chain: ownership
             .charter
             .as_ref()
             .is_some_and(|charter| charter.generation() < state.authority_generation),

@@ -34,8 +34,9 @@ pub(crate) fn nodes_at_head(
             && beat.unfit_reason.is_none()
             && beat.peer_count > 0;
 
-        let is_relevant =
-            is_at_head && state.is_trusted(&node.record) && node.record.leaving.is_none();
+        let is_relevant = is_at_head
+            && state.is_trusted(&node.record)
+            && node.record.requested_departure.is_none();
         is_relevant.then_some((node, beat))
     })
 }
@@ -46,12 +47,18 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
-    let open_proposal_hash = chain
-        .open_proposal()
-        .map(|proposal| proposal.signed.record.hash(&chain.document.chain()));
+    let open_proposal_hash = chain.open_proposal().map(|proposal| {
+        proposal
+            .signed_record
+            .record
+            .hash(&chain.genesis_document.chain())
+    });
 
     let is_lagging = |beat: &Heartbeat| {
-        let reported_hash = beat.proposal.as_ref().map(|proposal| proposal.record_hash);
+        let reported_hash = beat
+            .pending_governance_proposal
+            .as_ref()
+            .map(|proposal| proposal.record_hash);
         let lacks_proposal = open_proposal_hash.is_some() && reported_hash != open_proposal_hash;
         beat.epoch < chain.validators.epoch() || lacks_proposal
     };
@@ -66,7 +73,7 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
 pub(crate) fn is_withdrawing(proposal: &TrackedGovernanceProposal<'_>, head: Height) -> bool {
     proposal.outcome == GovernanceProposalOutcome::Superseded
         && *proposal.change != ProposedChange::WITHDRAWAL
-        && proposal.signed.record.expiry_height > Some(head)
+        && proposal.signed_record.record.expiry_height > Some(head)
 }
 
 /// Returns the change that must be signed because the newest proposal was displaced or has expired,
@@ -101,7 +108,7 @@ pub(crate) fn follow_up(
         // A proposal is displaced if another record took force first. It is not repeated once the
         // chain has reached the proposal's expiry height.
         (GovernanceProposalOutcome::Displaced(_), _)
-            if newest.signed.record.expiry_height <= Some(state.head(now)) =>
+            if newest.signed_record.record.expiry_height <= Some(state.head(now)) =>
         {
             return None;
         }

@@ -25,7 +25,7 @@ pub(crate) fn new_node_refusal(state: &KernelState) -> Option<&Notice> {
         .fleet
         .managed()
         .iter()
-        .filter(|(label, managed)| !managed.record.observer && is_new(label))
+        .filter(|(label, managed)| !managed.record.is_observer && is_new(label))
         .find_map(|(_, managed)| managed.start_refusal())
 }
 

@@ -101,7 +101,7 @@ fn resize_to_share(seats: &mut Vec<NextEpochSeat>, share: &OwnerSeatShare) {
         seats.push(NextEpochSeat {
             seat: OwnedSeat {
                 owner: share.name.clone(),
-                tenure: SeatEntitlement::Vacant,
+                entitlement: SeatEntitlement::Vacant,
             },
             member: None,
             is_voting: false,
@@ -160,7 +160,7 @@ impl ProposedValidatorsBuilder<'_> {
         voided: &TrackedGovernanceProposal<'_>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
         let proposed = voided
-            .signed
+            .signed_record
             .record
             .ownership
             .as_deref()
@@ -265,7 +265,7 @@ impl ProposedValidatorsBuilder<'_> {
     /// Checks that the releases of all validators support charters.
     fn check_charter_support(&self) -> Result<(), OwnershipCallRefusal> {
         let nodes = outdated_validators(self.state, self.chain, |versions| {
-            !versions.supports_charter
+            !versions.supports_owners_charter
         });
         if nodes.is_empty() {
             Ok(())
@@ -314,7 +314,7 @@ impl ProposedValidatorsBuilder<'_> {
             if next_seat.member.is_none()
                 && let Some(spare) = self.ready_spare(next, &next_seat.seat.owner, &members)
             {
-                next_seat.seat.tenure = self.state.endorsements.tenure(spare);
+                next_seat.seat.entitlement = self.state.endorsements.tenure(spare);
                 next_seat.member = Some(spare.clone());
                 next_seat.is_voting = true;
             }

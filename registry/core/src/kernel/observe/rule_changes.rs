@@ -38,7 +38,7 @@ fn check_forks(
     head: Height,
 ) -> Result<(), CallRefusal> {
     if let ForkChange::Activate(ForkActivation { fork, height }) = change {
-        let nodes = outdated_validators(state, chain, |versions| versions.fork < fork);
+        let nodes = outdated_validators(state, chain, |versions| versions.newest_fork < fork);
         if !nodes.is_empty() {
             return Err(CallRefusal::ForkUnknown {
                 fork,
@@ -56,7 +56,7 @@ fn check_forks(
     }
 
     // Apply the change to the schedule as a trial, and discard the result.
-    let genesis_fork = Fork::of_genesis(&chain.document);
+    let genesis_fork = Fork::of_genesis(&chain.genesis_document);
     chain
         .forks
         .with_change(change, head.next(), genesis_fork)
@@ -74,7 +74,7 @@ fn check_params(
     check_releases_support(state, chain, change, now)?;
 
     if let Some(request) = change.request() {
-        if let Some(height) = request.height {
+        if let Some(height) = request.activation_height {
             check_params_height(state, chain, height, head)?;
         }
 
@@ -95,7 +95,7 @@ fn check_params(
         .with_change(
             change,
             head.next(),
-            &GenesisOnlyParams::from(&chain.document),
+            &GenesisOnlyParams::from(&chain.genesis_document),
         )
         .map_err(|fault| CallRefusal::ParamsRefused { fault })?;
     Ok(())
@@ -116,7 +116,7 @@ fn check_releases_support(
     // release could not take a seat, and an observer could not follow the chain.
     let enables_short_signatures = change
         .request()
-        .is_some_and(|request| request.values.short_signatures);
+        .is_some_and(|request| request.new_values.enables_short_form_signing);
     if enables_short_signatures {
         let verdicts = state.liveness_verdicts(now);
         for node in state.nodes.all().values() {
@@ -126,7 +126,7 @@ fn check_releases_support(
                 .is_some_and(|verdict| verdict.state == NodeState::Healthy);
             let is_trusted_non_validator =
                 state.is_trusted(record) && !chain.validators.contains(&record.public_key);
-            if is_trusted_non_validator && is_healthy && is_too_old(&record.versions) {
+            if is_trusted_non_validator && is_healthy && is_too_old(&record.supported_versions) {
                 nodes.push(record.label.clone());
             }
         }
@@ -170,7 +170,8 @@ fn check_params_height(
         .and_then(|(record, _)| record.expiry_height);
     if let Some(earliest) = replaced_expiry
         && height < earliest
-        && !outdated_validators(state, chain, |versions| !versions.supports_charter).is_empty()
+        && !outdated_validators(state, chain, |versions| !versions.supports_owners_charter)
+            .is_empty()
     {
         return Err(CallRefusal::ParamsTooSoon {
             requested_height: height,
@@ -191,7 +192,7 @@ pub(crate) fn outdated_validators(
         .occupants()
         .filter(|member| {
             let node = state.nodes.by_key(&member.public_key);
-            node.is_none_or(|node| is_too_old(&node.record.versions))
+            node.is_none_or(|node| is_too_old(&node.record.supported_versions))
         })
         .map(|member| member.node_id.clone())
         .collect()

@@ -73,7 +73,11 @@ pub(crate) fn observe_seat(
         .max(reached_by_peer_at)
         .is_some_and(|at| state.rules.is_recent(at, now));
 
-    let lost_votes = state.conduct.silences().get(&member.public_key).cloned();
+    let lost_votes = state
+        .validator_conduct
+        .silences()
+        .get(&member.public_key)
+        .cloned();
     let is_syncing = verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing);
     let reports_voting = node
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
@@ -86,13 +90,14 @@ pub(crate) fn observe_seat(
         },
         zone: node.and_then(|node| state.failure_domain(&node.record)),
         condition,
-        is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
+        is_leader: node
+            .is_some_and(|node| state.validator_conduct.leader() == Some(&node.record.label)),
         last_seen_at: last_seen,
-        has_recent_report: is_report_recent,
+        was_recently_heard_from: is_report_recent,
         is_catching_up: lost_votes.is_none() && is_syncing && reports_voting,
-        undelivered_votes: lost_votes,
+        vote_silence: lost_votes,
         is_instance_running: managed.map(ManagedNode::is_running),
-        instance: managed.map(|managed| managed.record.label.clone()),
+        instance_label: managed.map(|managed| managed.record.label.clone()),
         member: member.clone(),
     }
 }
@@ -161,7 +166,7 @@ fn condition_of_node(
         NodeState::Unreachable => true,
         _ => false,
     };
-    let are_votes_lost = state.conduct.silences().contains_key(key);
+    let are_votes_lost = state.validator_conduct.silences().contains_key(key);
     let is_voting = seems_to_vote && !are_votes_lost;
 
     // Each of the next five findings costs the validator its seat, however healthy it is otherwise.
@@ -172,13 +177,13 @@ fn condition_of_node(
     if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit_reason.as_ref()) {
         return undated_failure(NodeStateReason::Unfit { why: unfit.clone() }, false);
     }
-    if state.conduct.equivocations().contains_key(key) {
+    if state.validator_conduct.equivocations().contains_key(key) {
         return undated_failure(NodeStateReason::Equivocated, is_voting);
     }
     if node.has_lost_data() {
         return undated_failure(NodeStateReason::DataLost, is_voting);
     }
-    if node.record.leaving.is_some() {
+    if node.record.requested_departure.is_some() {
         return ValidatorCondition::Leaving { is_voting };
     }
 

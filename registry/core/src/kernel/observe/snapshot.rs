@@ -49,20 +49,20 @@ pub(crate) fn desired(state: &KernelState) -> DesiredCluster {
 
 /// Returns the desired state of one managed node.
 fn desired_state_of(state: &KernelState, managed: &ManagedNode) -> DesiredNodeState {
-    if let Some(why) = managed.record.removing {
+    if let Some(why) = managed.record.removal_reason {
         return DesiredNodeState::Removed(why);
     }
 
     // A validator that the operator has deleted is removed only once it has lost its seat.
     let node = state.nodes.node_run_by(&managed.record.label);
-    let leaving = node.and_then(|node| node.record.leaving);
+    let leaving = node.and_then(|node| node.record.requested_departure);
     let has_seat =
         node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
     if leaving == Some(DepartureKind::Delete) && !has_seat {
         return DesiredNodeState::Removed(RemovalReason::Deleted);
     }
 
-    match managed.record.stopped {
+    match managed.record.deliberate_stop {
         Some(DeliberateStop::Drained) => DesiredNodeState::Drained,
         Some(_) if leaving == Some(DepartureKind::Drain) => DesiredNodeState::Drained,
         Some(stop) => DesiredNodeState::Stopped(stop),
@@ -123,7 +123,7 @@ pub(crate) fn observe(
             .collect(),
         restarting_instance: state
             .feature_requests
-            .restart_grace
+            .restart_protected_until
             .clone()
             .map(|(instance, _)| instance),
         rules: state.rules.clone(),
@@ -132,18 +132,19 @@ pub(crate) fn observe(
         nodes_serving_history: Vec::new(),
 
         // The steps below fill these in.
-        cordon: None,
+        zone_cordon: None,
         undelivered_votes_swap_deferral: None,
-        proposal_follow_up: None,
+        governance_proposal_follow_up: None,
     };
 
     // The order matters. `cordon::apply` first marks the validators that are down for maintenance,
     // so that `review_lost_votes` does not declare them failed. Both calls change the conditions of
     // the seats, which the last two calls read.
     cordon::apply(state, &mut observed);
-    observed.review_lost_votes(state.conduct.last_swap(), now);
+    observed.review_lost_votes(state.validator_conduct.last_swap(), now);
     archives::reserve_seat_for_archive_node(state, &mut observed);
-    observed.proposal_follow_up = proposals::follow_up(state, &observed, now).and_then(Result::ok);
+    observed.governance_proposal_follow_up =
+        proposals::follow_up(state, &observed, now).and_then(Result::ok);
     observed
 }
 
@@ -179,7 +180,7 @@ fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingEpochChang
     Some(PendingEpochChange {
         epoch: signed.record.number,
         members: signed.record.members.clone(),
-        replaceable_at: chain.replaceable_at(),
+        may_be_superseded_at: chain.replaceable_at(),
     })
 }
 
@@ -242,7 +243,7 @@ pub(crate) fn recovery_view_from<'a>(
         awaits_validator_restarts: exits::awaits_restarts(state, &observed.seats, now),
         awaits_heartbeats: awaits_first_heartbeats(state, observed, now),
         expects_replacements: can_add_nodes(observed) || has_unready_candidate,
-        fence,
+        registry_fence_reason: fence,
     })
 }
 
@@ -264,7 +265,7 @@ fn nodes_for_recovery(
 
         // A registration alone is not enough. Only a heartbeat shows that the node still has the
         // log of its votes.
-        let has_confirmed_data = heartbeat.is_some_and(|beat| !beat.data_lost);
+        let has_confirmed_data = heartbeat.is_some_and(|beat| !beat.is_data_directory_lost);
         let was_seen_recently = node
             .volatile
             .last_seen_at
@@ -350,7 +351,7 @@ fn formation_progress(state: &KernelState) -> GenesisFormation {
             .values()
             .filter(is_yet_to_register)
             .count(),
-        start_not_before: state.rules.genesis_timeout,
+        start_not_before: state.rules.external_genesis_nodes_timeout,
     }
 }
 
@@ -375,7 +376,7 @@ pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: No
         .iter()
         .filter(may_get_seat)
         .filter_map(|instance| state.fleet.managed().get(&instance.label))
-        .filter(|managed| !managed.record.observer)
+        .filter(|managed| !managed.record.is_observer)
         .map(|managed| managed.zone().cloned())
         .collect();
 
@@ -385,7 +386,7 @@ pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: No
         &incoming_zones,
         &state.rules.zones,
     );
-    if let Some(cordon) = &observed.cordon {
+    if let Some(cordon) = &observed.zone_cordon {
         zones.retain(|zone| *zone != cordon.zone);
     }
     zones

@@ -20,7 +20,7 @@ pub(crate) fn shortfall(observed: &ObservedCluster, zone: &Zone) -> usize {
 /// Returns how many seats must leave the zone under maintenance, besides those that are outgoing
 /// anyway.
 pub(crate) fn seats_to_move(observed: &ObservedCluster) -> usize {
-    let Some(cordon) = &observed.cordon else {
+    let Some(cordon) = &observed.zone_cordon else {
         return 0;
     };
     if !cordon.moves_seats_out || observed.recovery.is_some() {
@@ -47,7 +47,7 @@ pub(crate) fn quorum_lack(
     observed: &ObservedCluster,
     members: &[Member],
 ) -> Option<QuorumShortfall> {
-    let zone = &observed.cordon.as_ref()?.zone;
+    let zone = &observed.zone_cordon.as_ref()?.zone;
 
     // Never defer a change that removes a failed validator: that matters more than the maintenance.
     let removes_failed_validator = observed

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     Now,
-    kernel::membership::conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
+    kernel::membership::conduct::{LastUnheardValidatorReplacement, SWAP_INTERVAL},
     mutant,
     types::{plan::PlanWaitReason, reason::NodeStateReason},
 };
@@ -50,7 +50,7 @@ impl ObservedCluster {
     /// this module allow its replacement. Otherwise records what the replacement waits for.
     pub(crate) fn review_lost_votes(
         &mut self,
-        last_swap: Option<&LastUndeliveredVotesSwap>,
+        last_swap: Option<&LastUnheardValidatorReplacement>,
         now: Now,
     ) {
         if let Some(last_swap) = last_swap
@@ -84,8 +84,8 @@ impl ObservedCluster {
         // validator and was decided after `silent_since`, it is this very replacement. While its
         // record is pending, the validator stays failed whatever the newest reports say.
         let is_already_decided = last_swap.is_some_and(|last| {
-            last.swap.replaced == seat.member.public_key
-                && silent_since + SWAP_INTERVAL <= last.next_swap_allowed_at
+            last.replacement.replaced == seat.member.public_key
+                && silent_since + SWAP_INTERVAL <= last.next_replacement_allowed_at
         });
         let is_record_pending = is_already_decided && self.pending_change.is_some();
         if !is_record_pending && !self.can_start_swap(seat) {
@@ -104,10 +104,12 @@ impl ObservedCluster {
         // got into a block.
         if let Some(last) = last_swap
             && !is_already_decided
-            && now < last.next_swap_allowed_at
+            && now < last.next_replacement_allowed_at
             && !mutant!(SwapsUnlimited)
         {
-            let minutes = (last.next_swap_allowed_at - now).as_secs().div_ceil(60);
+            let minutes = (last.next_replacement_allowed_at - now)
+                .as_secs()
+                .div_ceil(60);
             self.undelivered_votes_swap_deferral = Some(PlanWaitReason::SwapPause {
                 node,
                 remaining_minutes: minutes,
@@ -142,7 +144,7 @@ impl ObservedCluster {
             .filter(|(_, seat)| only_lacks_votes(seat))
             .filter_map(|(index, seat)| {
                 Some((
-                    seat.undelivered_votes.as_ref()?.detected_at,
+                    seat.vote_silence.as_ref()?.detected_at,
                     seat.node_number,
                     index,
                 ))
@@ -154,8 +156,8 @@ impl ObservedCluster {
     /// Returns whether the loss of a validator's votes is confirmed, and the others are able to
     /// finalise its replacement now.
     fn can_start_swap(&self, seat: &Seat) -> bool {
-        let is_loss_confirmed = seat.undelivered_votes.as_ref().is_some_and(|silence| {
-            silence.is_confirmed && silence.missed_heights >= MIN_MISSED_HEIGHTS
+        let is_loss_confirmed = seat.vote_silence.as_ref().is_some_and(|silence| {
+            silence.is_confirmed_by_newest_reports && silence.missed_heights >= MIN_MISSED_HEIGHTS
         });
         let has_quorum = self.recently_voting_count() >= self.current_quorum();
         // A pending change that needs the owners' approval may wait for days, so it does not count
@@ -189,17 +191,17 @@ impl ObservedCluster {
     /// not matter. If they could interrupt the alert, one cause would raise it several times.
     fn successor_with_lost_votes(
         &self,
-        last_swap: &LastUndeliveredVotesSwap,
+        last_swap: &LastUnheardValidatorReplacement,
         now: Now,
     ) -> Option<NodeId> {
         let successor = self
             .seats
             .iter()
-            .find(|seat| seat.member.public_key == last_swap.swap.successor)?;
-        let silent_since = successor.undelivered_votes.as_ref()?.detected_at;
+            .find(|seat| seat.member.public_key == last_swap.replacement.successor)?;
+        let silent_since = successor.vote_silence.as_ref()?.detected_at;
 
         let has_lasted_long_enough = now >= replacement_time(silent_since);
-        let began_soon_after_swap = silent_since < last_swap.next_swap_allowed_at;
+        let began_soon_after_swap = silent_since < last_swap.next_replacement_allowed_at;
         let keeps_seat = matches!(successor.condition, ValidatorCondition::Waiting { .. });
         (has_lasted_long_enough && began_soon_after_swap && keeps_seat)
             .then(|| successor.member.node_id.clone())

@@ -90,16 +90,16 @@ pub struct Seat {
     /// When the registry last received the validator's registration or heartbeat.
     pub last_seen_at: Option<Now>,
     /// Whether the validator, or a peer that reaches it, has reported within a heartbeat interval.
-    pub has_recent_report: bool,
+    pub was_recently_heard_from: bool,
     /// Whether the validator is only fetching blocks that it missed, and may vote at any moment.
     pub is_catching_up: bool,
     /// Set when the other members report that they receive no votes from the validator. It is then
     /// not expected to vote, and [`super::lost_votes`] decides when it is replaced.
-    pub undelivered_votes: Option<VoteSilence>,
+    pub vote_silence: Option<VoteSilence>,
     /// Whether the validator's instance runs; `None` if the registry does not manage the node.
     pub is_instance_running: Option<bool>,
     /// Label of the validator's instance, if the registry's runtime runs one.
-    pub instance: Option<NodeId>,
+    pub instance_label: Option<NodeId>,
 }
 
 impl Seat {
@@ -133,7 +133,7 @@ pub struct Candidate {
     /// Label of the node's instance and who created it, if the registry's runtime runs one.
     pub instance: Option<(NodeId, InstanceOrigin)>,
     /// Since when the node is known not to be needed.
-    pub surplus_since: Option<Now>,
+    pub not_needed_since: Option<Now>,
 }
 
 /// The process, container or pod of a managed node.
@@ -146,7 +146,7 @@ pub struct ObservedInstance {
     /// Number of the node.
     pub node_number: u64,
     /// Who created the instance.
-    pub origin: InstanceOrigin,
+    pub created_by: InstanceOrigin,
     /// Whether the instance runs.
     pub is_running: bool,
     /// Whether its node is the leader.
@@ -184,7 +184,7 @@ pub struct PendingEpochChange {
     /// The validators that it names.
     pub members: Vec<Member>,
     /// When another record may replace it.
-    pub replaceable_at: Now,
+    pub may_be_superseded_at: Now,
 }
 
 /// The observed state of the whole cluster.
@@ -206,7 +206,7 @@ pub struct ObservedCluster {
     /// The newest signed record, if no block carries it yet.
     pub pending_change: Option<PendingEpochChange>,
     /// The record to sign next because the newest proposal was displaced or has expired.
-    pub proposal_follow_up: Option<SeatChange>,
+    pub governance_proposal_follow_up: Option<SeatChange>,
     /// The recovery under way. It chooses the members, and the planner only prepares replacements.
     pub recovery: Option<RecoveryProgress>,
     /// Nodes that may become validators, in the order in which they are used.
@@ -231,7 +231,7 @@ pub struct ObservedCluster {
     /// The instance that is away for a planned restart.
     pub restarting_instance: Option<NodeId>,
     /// The zone whose absence is planned.
-    pub cordon: Option<Cordon>,
+    pub zone_cordon: Option<ZoneCordon>,
 }
 
 impl ObservedCluster {
@@ -284,13 +284,13 @@ impl ObservedCluster {
     pub fn recently_voting_count(&self) -> usize {
         self.seats
             .iter()
-            .filter(|seat| seat.has_recent_report && seat.condition.is_voting())
+            .filter(|seat| seat.was_recently_heard_from && seat.condition.is_voting())
             .count()
     }
 
     /// Returns whether a validator is away for a planned restart.
     fn is_in_planned_restart(&self, seat: &Seat) -> bool {
-        self.restarting_instance.is_some() && seat.instance == self.restarting_instance
+        self.restarting_instance.is_some() && seat.instance_label == self.restarting_instance
     }
 
     /// Returns whether no validator has reported recently, although the runtime says that at least
@@ -332,7 +332,7 @@ pub struct NodeOwners {
     /// Whether the pending record waits for the owners, which may take days.
     pub change_awaits_owner_approval: bool,
     /// Whether the owners have appointed this registry, and no record says so yet.
-    pub is_appointment_unanchored: bool,
+    pub is_appointment_not_yet_on_chain: bool,
 }
 
 impl NodeOwners {
@@ -345,7 +345,7 @@ impl NodeOwners {
 
 /// A zone under maintenance, as the planner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cordon {
+pub struct ZoneCordon {
     /// The zone that may be switched off.
     pub zone: Zone,
     /// Whether its seats are to move to other zones.
@@ -353,5 +353,5 @@ pub struct Cordon {
     /// Instances that are kept although they are down.
     pub instances_allowed_down: BTreeSet<NodeId>,
     /// Number of spares that will return with the zone.
-    pub excused_spare_count: usize,
+    pub spares_returning_with_zone: usize,
 }

@@ -85,7 +85,7 @@ pub(super) fn plan_change(
 
     let why = if owners.has_unrecorded_revocations {
         SeatChange::Revocations
-    } else if owners.is_appointment_unanchored {
+    } else if owners.is_appointment_not_yet_on_chain {
         SeatChange::Anchor
     } else {
         return;

@@ -230,7 +230,7 @@ impl OperationPermits {
         if observed.recovery.is_some() {
             inhibitors.push(Inhibitor::Recovering);
         }
-        if observed.cordon.is_some() {
+        if observed.zone_cordon.is_some() {
             inhibitors.push(Inhibitor::Maintenance);
         }
 

@@ -36,7 +36,7 @@ pub struct ZoneRank {
     /// Whether the zone already holds as many validators as may fail at once.
     is_at_validator_limit: bool,
     /// Whether the zone has a successor for every validator that it loses.
-    has_all_successors: bool,
+    has_successor_for_each_leaver: bool,
     /// Validators that stay in the zone, plus the nodes that are expected to take a seat there.
     expected_validators: usize,
 }
@@ -101,7 +101,7 @@ impl<'a> ZoneOccupancy<'a> {
                 && tally.outgoing_validators > 0
                 && tally.silent_validators == tally.outgoing_validators,
             is_at_validator_limit: expected_validators >= self.tolerated_failures,
-            has_all_successors: tally.outgoing_validators <= tally.incoming_nodes,
+            has_successor_for_each_leaver: tally.outgoing_validators <= tally.incoming_nodes,
             expected_validators,
         }
     }

@@ -40,7 +40,7 @@ pub(crate) fn unfilled_locked_seats(observed: &ObservedCluster) -> usize {
             .any(|seat| !is_outgoing(seat) && seat.member.public_key == *key)
     };
     recovery
-        .locked_record_members
+        .members_of_record_in_locked_block
         .iter()
         .filter(|key| !is_survivor(key))
         .count()

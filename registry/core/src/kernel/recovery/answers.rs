@@ -12,7 +12,7 @@ use axolotl_common::{
         Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, SealStatement,
         SealStatementError, SignedSealStatement,
     },
-    registry_api::{Notice, RecoveryAnswer, SealPreview, StagedDraft},
+    registry_api::{Notice, RecoveryAnswer, SealPreview, StagedRecoveryDraft},
 };
 
 use super::{
@@ -23,7 +23,7 @@ use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 
 /// What one node has answered, merged over all its answers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AnswersOfNode {
+pub(super) struct RecoveryAnswersOfNode {
     /// The newest registry start that the node has accepted.
     pub(super) accepted_registry_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node accepted that start.
@@ -35,16 +35,16 @@ pub(super) struct AnswersOfNode {
     /// Epoch number of the draft that the node has staged.
     pub(super) staged_draft_epoch: Option<Epoch>,
     /// The draft itself, kept only if a record named the node as a validator when it answered.
-    pub(super) staged_draft: Option<StagedDraft>,
+    pub(super) staged_draft: Option<StagedRecoveryDraft>,
     /// When the node last previewed its statement, and that preview.
     pub(super) seal_preview: Option<(Now, SealPreview)>,
     /// The node's head and lock, from its last preview or statement.
-    pub(super) stated_position: Option<ReportedHeadAndLock>,
+    pub(super) reported_head_and_lock: Option<ReportedHeadAndLock>,
     /// Number of a record that the node reports, and that this store can neither find nor verify.
     pub(super) unverified_record_epoch: Option<Epoch>,
     /// Number of a reported record whose signer may have been appointed by owners that this store
     /// does not know.
-    pub(super) epoch_of_unknown_owners: Option<Epoch>,
+    pub(super) unknown_signer_record_epoch: Option<Epoch>,
     /// Why the node did not carry out the last directive.
     pub(super) last_directive_refusal: Option<Notice>,
 }
@@ -92,8 +92,8 @@ impl RecoveryAnswerFault {
 
 /// The answers of all nodes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CollectedAnswers {
-    by_node: BTreeMap<PublicKey, AnswersOfNode>,
+pub(super) struct CollectedRecoveryAnswers {
+    by_node: BTreeMap<PublicKey, RecoveryAnswersOfNode>,
     /// Verified statements that are not durable yet, by author.
     unsaved_seal_statements: BTreeMap<PublicKey, SignedSealStatement>,
     /// The last acknowledgement of each node. Its signature is verified when it is counted.
@@ -102,7 +102,7 @@ pub(super) struct CollectedAnswers {
     newly_learned_epoch_record: Option<SignedRecord>,
 }
 
-impl CollectedAnswers {
+impl CollectedRecoveryAnswers {
     /// Checks a node's answer and keeps its valid parts. Returns the faults, for the log. The
     /// caller must have verified that `key` signed the request.
     pub(super) fn on_answer(
@@ -119,7 +119,7 @@ impl CollectedAnswers {
         // examined only if a validator reports it.
         let mut epoch_of_unknown_owners = None;
         let mut unverified_epoch = None;
-        if let Some(signed) = answer.record
+        if let Some(signed) = answer.newer_epoch_record
             && (!is_oversized(&signed) || is_in_any_set(epochs, &key))
         {
             if may_have_unknown_owners(epochs, &signed) {
@@ -135,7 +135,7 @@ impl CollectedAnswers {
             .flat_map(|signed| &signed.record.members)
             .any(|member| member.public_key == key);
 
-        if let Some(acknowledgement) = answer.acknowledgement {
+        if let Some(acknowledgement) = answer.draft_acknowledgement {
             let has_room = self.acknowledgements.contains_key(&key)
                 || self.acknowledgements.len() < MAX_ANSWERING_NODES;
             if acknowledgement.member == key && has_room {
@@ -159,9 +159,11 @@ impl CollectedAnswers {
         node.promised_ballot = node.promised_ballot.max(answer.promised_ballot);
         node.sealed_epoch = node.sealed_epoch.max(answer.sealed_epoch);
         node.unverified_record_epoch = node.unverified_record_epoch.max(unverified_epoch);
-        node.epoch_of_unknown_owners = node.epoch_of_unknown_owners.max(epoch_of_unknown_owners);
+        node.unknown_signer_record_epoch = node
+            .unknown_signer_record_epoch
+            .max(epoch_of_unknown_owners);
         node.last_directive_refusal = refusal;
-        if let Some(staged) = &answer.staged {
+        if let Some(staged) = &answer.staged_draft {
             node.staged_draft_epoch = Some(staged.draft.number);
         }
 
@@ -170,7 +172,7 @@ impl CollectedAnswers {
         if !is_in_unstored_record && !is_in_any_set(epochs, &key) {
             return faults;
         }
-        if let Some(staged) = answer.staged {
+        if let Some(staged) = answer.staged_draft {
             node.staged_draft = Some(staged);
         }
 
@@ -178,7 +180,7 @@ impl CollectedAnswers {
         if let Some(preview) = answer.seal_preview {
             match check_statement(epochs, &preview.statement, key) {
                 Ok(()) => {
-                    node.stated_position =
+                    node.reported_head_and_lock =
                         Some(epochs.stated_position(&preview.statement, locked_record.take()));
                     node.seal_preview = Some((now, *preview));
                 }
@@ -186,14 +188,14 @@ impl CollectedAnswers {
             }
         }
 
-        if let Some(signed) = answer.statement {
+        if let Some(signed) = answer.seal_statement {
             let validity = signed
-                .check(&epochs.chain, epochs.sets)
+                .check(&epochs.chain, epochs.validator_sets)
                 .map_err(RecoveryAnswerFault::from)
                 .and_then(|()| check_statement(epochs, &signed.statement, key));
             match validity {
                 Ok(()) => {
-                    node.stated_position =
+                    node.reported_head_and_lock =
                         Some(epochs.stated_position(&signed.statement, locked_record));
                     self.unsaved_seal_statements.insert(key, *signed);
                 }
@@ -210,7 +212,7 @@ impl CollectedAnswers {
             .set_in_force()
             .into_iter()
             .flat_map(ValidatorSet::members)
-            .filter_map(|member| self.of(&member.public_key)?.stated_position.as_ref())
+            .filter_map(|member| self.of(&member.public_key)?.reported_head_and_lock.as_ref())
             .filter_map(|position| position.record_in_locked_block.as_deref());
         locked_records.chain(&self.newly_learned_epoch_record)
     }
@@ -237,7 +239,7 @@ impl CollectedAnswers {
 
         let signer = epochs
             .authorities
-            .signer_among(&epochs.chain, epochs.sets, &signed);
+            .signer_among(&epochs.chain, epochs.validator_sets, &signed);
         if signer.is_none() {
             // No known authority signed the record. That is not the node's fault if owners whom
             // this store does not know yet may have authorised the signing key.
@@ -249,7 +251,7 @@ impl CollectedAnswers {
             return None;
         }
 
-        let is_number_taken = epochs.sets.contains_key(&number);
+        let is_number_taken = epochs.validator_sets.contains_key(&number);
         if is_number_taken || !(epochs.is_proven_by_validators(&signed) || mutant!(ReportBelieved))
         {
             return Some(number);
@@ -281,7 +283,7 @@ impl CollectedAnswers {
     ) -> Option<&SignedRecord> {
         // Among validators with the same head and lock, prefer one that has sent the record.
         let highest_position = validators
-            .filter_map(|key| self.of(key)?.stated_position.as_ref())
+            .filter_map(|key| self.of(key)?.reported_head_and_lock.as_ref())
             .max_by_key(|position| {
                 (
                     position.head_and_lock_round,
@@ -295,7 +297,7 @@ impl CollectedAnswers {
     /// record with its number.
     pub(super) fn take_learned_record(&mut self, epochs: &KnownEpochs<'_>) -> Option<SignedRecord> {
         let signed = self.newly_learned_epoch_record.take()?;
-        (!epochs.sets.contains_key(&signed.record.number)).then_some(signed)
+        (!epochs.validator_sets.contains_key(&signed.record.number)).then_some(signed)
     }
 
     /// Removes and returns the next statement that must be stored. Drops those already stored.
@@ -312,7 +314,7 @@ impl CollectedAnswers {
     }
 
     /// Returns what a node has answered.
-    pub(super) fn of(&self, key: &PublicKey) -> Option<&AnswersOfNode> {
+    pub(super) fn of(&self, key: &PublicKey) -> Option<&RecoveryAnswersOfNode> {
         self.by_node.get(key)
     }
 
@@ -390,7 +392,7 @@ impl CollectedAnswers {
             }
             starts.extend(node.accepted_registry_start);
             if let Some(ballot) = node.promised_ballot {
-                starts.insert(ballot.start);
+                starts.insert(ballot.registry_start);
                 ballots.insert(ballot);
             }
         }
@@ -413,14 +415,14 @@ impl CollectedAnswers {
             .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
 
         let handover = highest.draft.handover.as_deref()?;
-        handover.is_base_adopted.then_some(handover)
+        handover.finalizes_locked_base_block.then_some(handover)
     }
 
     /// Returns the valid draft that a validator has staged under the highest ballot.
     pub(super) fn newest_staged_draft(
         &self,
         is_valid: impl Fn(&EpochRecord) -> bool,
-    ) -> Option<&StagedDraft> {
+    ) -> Option<&StagedRecoveryDraft> {
         self.by_node
             .values()
             .filter_map(|node| node.staged_draft.as_ref())
@@ -446,7 +448,11 @@ fn may_have_unknown_owners(epochs: &KnownEpochs<'_>, signed: &SignedRecord) -> b
 
 /// Returns whether any record in the store names this key as a validator.
 fn is_in_any_set(epochs: &KnownEpochs<'_>, key: &PublicKey) -> bool {
-    epochs.sets.values().rev().any(|set| set.contains(key))
+    epochs
+        .validator_sets
+        .values()
+        .rev()
+        .any(|set| set.contains(key))
 }
 
 /// Checks the content of a statement or a preview that `sender` has sent.
@@ -464,14 +470,14 @@ fn check_statement(
 
     // The reported head must be final. Only two kinds of block are final without a certificate: the
     // genesis block, and a block from which a stored recovery continued the chain.
-    let head = (statement.head, statement.head_hash);
-    let is_genesis = statement.head == epochs.origin.height();
-    if statement.certificate.is_none()
+    let head = (statement.head_height, statement.head_hash);
+    let is_genesis = statement.head_height == epochs.genesis_height.height();
+    if statement.head_certificate.is_none()
         && !is_genesis
         && !epochs.blocks_finalized_by_recovery.contains(&head)
     {
         return Err(RecoveryAnswerFault::HeadNotFinal);
     }
 
-    Ok(statement.check(&epochs.chain, epochs.sets)?)
+    Ok(statement.check(&epochs.chain, epochs.validator_sets)?)
 }

@@ -48,9 +48,9 @@ impl Recovery {
 
     /// Returns whether a node has been reachable without a break for the hold-down time.
     pub(super) fn is_steady(&self, key: &PublicKey, now: Now) -> bool {
-        self.reachable_nodes
-            .get(key)
-            .is_some_and(|(_, since)| now.saturating_sub(*since) >= self.timings.min_reachable_time)
+        self.reachable_nodes.get(key).is_some_and(|(_, since)| {
+            now.saturating_sub(*since) >= self.timings.min_reachable_time_for_recovery
+        })
     }
 
     /// Addresses `directive` to each of `keys`, and records it as sent. Skips the nodes that were
@@ -98,7 +98,7 @@ impl Recovery {
         now: Now,
     ) -> RecoveryStep {
         // A ballot that this store does not know means that another registry has run a recovery.
-        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
+        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable_state, set) {
             self.show_doubtful_store(cluster, &RecoverySummary::UnknownBallot { node, ballot });
             return RecoveryStep::Wait;
         }
@@ -121,12 +121,15 @@ impl Recovery {
         cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
     ) -> Option<RecoveryStep> {
-        let epoch = cluster.epochs.newest_planned?;
-        if epoch <= intent.epoch {
+        let epoch = cluster.epochs.newest_pending_planned_epoch?;
+        if epoch <= intent.seal_through_epoch {
             return None;
         }
 
-        let extended = RecoveryIntent { epoch, ..intent };
+        let extended = RecoveryIntent {
+            seal_through_epoch: epoch,
+            ..intent
+        };
         Some(self.open_ballot(
             extended,
             self.current_start()?,
@@ -148,8 +151,8 @@ impl Recovery {
 
             let is_current = preview.statement.ballot == intent.ballot
                 && now.saturating_sub(*received_at) < SEAL_PREVIEW_TTL;
-            let is_already_sealed = answers.sealed_epoch >= Some(intent.epoch);
-            let would_seal = preview.veto.is_none() || is_already_sealed;
+            let is_already_sealed = answers.sealed_epoch >= Some(intent.seal_through_epoch);
+            let would_seal = preview.seal_refusal_reason.is_none() || is_already_sealed;
             (is_current && would_seal).then_some(&preview.statement)
         };
         steady.iter().filter_map(usable_preview).collect()
@@ -167,7 +170,7 @@ impl Recovery {
     ) -> RecoveryStep {
         sim_assert!(!intent.has_ordered_seal, "the sealing has not started");
 
-        let ballots = &self.durable.ballot_state;
+        let ballots = &self.durable_state.ballot_state;
         if !intent.accepts_block_loss && self.count_live_unsealed(cluster, set) >= set.quorum() {
             self.quorum_lost_since = None;
             return RecoveryStep::Write {
@@ -200,7 +203,7 @@ impl Recovery {
             });
         match prospect {
             Ok(prospect) => {
-                return start_sealing(RecoveryMilestone::SealOrdered(prospect.arithmetic));
+                return start_sealing(RecoveryMilestone::SealOrdered(prospect.quorum_counts));
             }
             Err(blocker) => {
                 self.show_blocker(cluster, &intent, set, RecoveryPhase::Surveying, blocker);
@@ -214,7 +217,7 @@ impl Recovery {
             self.answers
                 .of(key)
                 .and_then(|answers| answers.seal_preview.as_ref())
-                .is_some_and(|(_, preview)| preview.veto.is_some())
+                .is_some_and(|(_, preview)| preview.seal_refusal_reason.is_some())
         };
         let retry_interval = if cluster.exits_prove_quorum_loss && reachable.iter().any(has_vetoed)
         {
@@ -235,7 +238,7 @@ impl Recovery {
     ) -> RecoveryStep {
         let directive = Directive::SealPreview {
             ballot: intent.ballot,
-            epoch: intent.epoch,
+            epoch: intent.seal_through_epoch,
         };
         let kind = SentDirective::SealPreview(intent.ballot);
         Self::send_or_wait(self.due_directives(
@@ -252,7 +255,7 @@ impl Recovery {
         set.members()
             .iter()
             .map(|member| &member.public_key)
-            .any(|key| self.answers.is_sealed(&self.durable, key, epoch))
+            .any(|key| self.answers.is_sealed(&self.durable_state, key, epoch))
     }
 
     /// Returns the nodes that the dry run may rely on: the steady ones among `members`, and all
@@ -280,15 +283,15 @@ impl Recovery {
         }
 
         let quorum_seems_live = self.count_live_unsealed(cluster, set) >= set.quorum();
-        let is_counting_unsealed = intent.is_counting_unsealed;
+        let is_counting_unsealed = intent.is_checking_for_unsealed_quorum;
         let start = self.current_start()?;
         match (quorum_seems_live, is_counting_unsealed) {
             (false, false) => None,
             // The quorum is gone again, so the sealing resumes.
             (false, true) => Some(RecoveryStep::Write {
-                change: RecoveryWrite::Ballots(self.durable.ballot_state.with_intent(
+                change: RecoveryWrite::Ballots(self.durable_state.ballot_state.with_intent(
                     RecoveryIntent {
-                        is_counting_unsealed: false,
+                        is_checking_for_unsealed_quorum: false,
                         ..intent
                     },
                 )),
@@ -298,7 +301,7 @@ impl Recovery {
             // the orders to seal that are still in flight.
             (true, false) => {
                 let counting = RecoveryIntent {
-                    is_counting_unsealed: true,
+                    is_checking_for_unsealed_quorum: true,
                     ..intent
                 };
                 Some(self.open_ballot(counting, start, RecoveryBallotReason::QuorumReturning))
@@ -326,7 +329,10 @@ impl Recovery {
                 .of(key)
                 .and_then(|answers| answers.seal_preview.as_ref())
                 .is_some_and(|(_, preview)| preview.statement.ballot == intent.ballot);
-            has_answered_ballot && !self.answers.is_sealed(&self.durable, key, set.epoch())
+            has_answered_ballot
+                && !self
+                    .answers
+                    .is_sealed(&self.durable_state, key, set.epoch())
         };
         let unsealed = reachable
             .iter()
@@ -337,8 +343,8 @@ impl Recovery {
         if unsealed >= quorum {
             // The other members may have sealed. They need a higher epoch to vote again.
             let ballots = RecoveryBallotState {
-                abandoned_seal_epoch: Some(intent.epoch),
-                ..self.durable.ballot_state.without_intent()
+                seal_epoch_of_abandoned_attempt: Some(intent.seal_through_epoch),
+                ..self.durable_state.ballot_state.without_intent()
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots),
@@ -371,7 +377,7 @@ impl Recovery {
         // When the operator ordered the takeover, every ballot (recovery attempt) that the members
         // had reported was stored. An unknown ballot has thus appeared since, and the operator's
         // decision does not cover it.
-        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
+        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable_state, set) {
             self.show_doubtful_store(cluster, &RecoverySummary::UnknownBallot { node, ballot });
             return RecoveryStep::Wait;
         }
@@ -402,12 +408,12 @@ impl Recovery {
         if !intent.has_ordered_seal {
             let sealed = self.has_sealed_member(set, cluster.epochs.in_force);
             let ballots = if sealed {
-                self.durable.ballot_state.with_intent(RecoveryIntent {
+                self.durable_state.ballot_state.with_intent(RecoveryIntent {
                     has_ordered_seal: true,
                     ..intent
                 })
             } else {
-                self.durable.ballot_state.without_intent()
+                self.durable_state.ballot_state.without_intent()
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots),
@@ -429,15 +435,21 @@ impl Recovery {
         cluster: &RecoveryClusterView<'s>,
         intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
-        let sets = cluster.epochs.sets;
+        let sets = cluster.epochs.validator_sets;
         let in_force = cluster.epochs.in_force;
 
-        let planned_range = if intent.epoch > in_force {
-            let oldest_planned = cluster.epochs.oldest_planned.unwrap_or(intent.epoch);
-            Some(sets.range(oldest_planned.min(intent.epoch)..=intent.epoch))
-        } else {
-            None
-        };
+        let planned_range =
+            if intent.seal_through_epoch > in_force {
+                let oldest_planned = cluster
+                    .epochs
+                    .oldest_pending_planned_epoch
+                    .unwrap_or(intent.seal_through_epoch);
+                Some(sets.range(
+                    oldest_planned.min(intent.seal_through_epoch)..=intent.seal_through_epoch,
+                ))
+            } else {
+                None
+            };
         let planned_sets = planned_range.into_iter().flatten().map(|(_, set)| set);
 
         sets.get(&in_force).into_iter().chain(planned_sets)

@@ -36,7 +36,7 @@ pub(super) struct FeasibleRecovery {
     /// The new validators, in the order of the record.
     pub(super) new_members: Vec<Member>,
     /// The counts that justify the recovery, for the event that reports it.
-    pub(super) arithmetic: RecoveryQuorumCounts,
+    pub(super) quorum_counts: RecoveryQuorumCounts,
 }
 
 /// The validators that a recovery chooses for the new epoch.
@@ -44,7 +44,7 @@ pub(super) struct RecoveryValidatorChoice {
     /// All members, in the order of the record.
     members: Vec<Member>,
     /// How many of the members can vote at once.
-    ready_to_vote: usize,
+    members_ready_to_vote: usize,
     /// How many of those are sealed members of the old set.
     reachable_survivors: usize,
 }
@@ -56,7 +56,7 @@ fn required_margin(
     intent: &RecoveryIntent,
     set: &ValidatorSet,
 ) -> i64 {
-    if intent.trusts_survivors || intent.accepts_block_loss {
+    if intent.assumes_honest_survivors || intent.accepts_block_loss {
         return i64::MIN;
     }
     i64::try_from(cluster.fault_model.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
@@ -74,24 +74,24 @@ pub(super) fn check_feasibility(
     let (assessment, used_statements) =
         assess_servable_statements(cluster, intent, statements, reachable, staged_block)?;
 
-    let sets = cluster.epochs.sets;
+    let sets = cluster.epochs.validator_sets;
     let old_epoch = assessment.predecessor_epoch();
     let old_set = sets
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
-    if old_epoch > intent.epoch {
+    if old_epoch > intent.seal_through_epoch {
         return Err(RecoveryBlocker::EpochUnsealed { epoch: old_epoch });
     }
     check_base(cluster, intent, old_epoch, assessment.base())?;
 
-    let governing_set = sets.get(&assessment.governing_epoch).unwrap_or(old_set);
+    let governing_set = sets.get(&assessment.epoch_of_next_block).unwrap_or(old_set);
     let survivors = assessment.survivors.len();
     let needed_margin = required_margin(cluster, intent, governing_set);
-    if assessment.tolerated_liars < needed_margin {
+    if assessment.tolerated_lying_survivors < needed_margin {
         return Err(RecoveryBlocker::Margin {
             survivors,
             validators: governing_set.len(),
-            tolerated_lying_survivors: assessment.tolerated_liars,
+            tolerated_lying_survivors: assessment.tolerated_lying_survivors,
             required_liar_tolerance: needed_margin,
         });
     }
@@ -122,14 +122,14 @@ pub(super) fn check_feasibility(
     let new_set = choose_new_validators(cluster, old_set, &sealed, reachable, needed_survivors)?;
 
     let arithmetic = RecoveryQuorumCounts {
-        epoch: assessment.governing_epoch,
+        epoch: assessment.epoch_of_next_block,
         old_validators: governing_set.len(),
         old_quorum: governing_set.quorum(),
         survivors,
-        min_quorum_overlap: safety_margin(survivors, governing_set) + 1,
-        tolerated_lying_survivors: assessment.tolerated_liars,
+        min_survivors_in_any_quorum: safety_margin(survivors, governing_set) + 1,
+        tolerated_lying_survivors: assessment.tolerated_lying_survivors,
         new_validators: new_set.members.len(),
-        new_validators_ready: new_set.ready_to_vote,
+        new_validators_ready: new_set.members_ready_to_vote,
         new_quorum: old_set.rule().quorum(new_set.members.len()),
     };
     Ok(FeasibleRecovery {
@@ -139,7 +139,7 @@ pub(super) fn check_feasibility(
             .collect(),
         assessment,
         new_members: new_set.members,
-        arithmetic,
+        quorum_counts: arithmetic,
     })
 }
 
@@ -162,7 +162,7 @@ pub(super) fn check_base(
     let base = Frontier {
         epoch,
         height: base_height,
-        hash: Some(base_hash),
+        block_hash: Some(base_hash),
         ..frontier
     };
     if frontier.compare(&base) != FrontierGap::None {
@@ -192,9 +192,9 @@ pub(super) fn choose_new_validators(
     }
 
     let quorum = old_set.rule().quorum(new_set.members.len());
-    if new_set.ready_to_vote < quorum {
+    if new_set.members_ready_to_vote < quorum {
         return Err(RecoveryBlocker::Voting {
-            new_validators_ready: new_set.ready_to_vote,
+            new_validators_ready: new_set.members_ready_to_vote,
             new_validator_count: new_set.members.len(),
             new_quorum: quorum,
         });
@@ -217,9 +217,9 @@ fn assess_servable_statements<'s>(
     let mut used = statements.to_vec();
     loop {
         let outcome = if intent.accepts_block_loss {
-            assess_statements_forced(&used, cluster.epochs.sets)
+            assess_statements_forced(&used, cluster.epochs.validator_sets)
         } else {
-            assess_statements(&used, cluster.epochs.sets)
+            assess_statements(&used, cluster.epochs.validator_sets)
         };
 
         // The obstacle may come from one unreachable author, whose locked block plans an epoch that
@@ -233,7 +233,7 @@ fn assess_servable_statements<'s>(
                 let carried_epoch = statement
                     .lock
                     .as_ref()
-                    .and_then(|lock| lock.carried_record_epoch);
+                    .and_then(|lock| lock.locked_block_record_epoch);
                 carried_epoch == Some(epoch) && !reachable.contains(&statement.author)
             })
         {
@@ -242,24 +242,29 @@ fn assess_servable_statements<'s>(
         }
         let assessment = outcome?;
 
-        let head = assessment.head;
+        let head = assessment.head_height;
         let is_head_in_heartbeat = reachable
             .iter()
             .filter_map(|key| cluster.nodes.get(key))
             .any(|node| node.height >= head);
         let can_serve_head = is_head_in_heartbeat
-            || used
-                .iter()
-                .any(|statement| statement.head == head && reachable.contains(&statement.author));
+            || used.iter().any(|statement| {
+                statement.head_height == head && reachable.contains(&statement.author)
+            });
 
         let holders = &assessment.adopted_block_holders;
-        let can_serve_adopted_block = assessment.adopted_lock.as_ref().is_none_or(|lock| {
-            Some(lock.block()) == staged_block || holders.iter().any(|key| reachable.contains(key))
-        });
+        let can_serve_adopted_block =
+            assessment
+                .lock_on_adopted_block
+                .as_ref()
+                .is_none_or(|lock| {
+                    Some(lock.block()) == staged_block
+                        || holders.iter().any(|key| reachable.contains(key))
+                });
 
         let count_before = used.len();
         if !can_serve_head {
-            used.retain(|statement| statement.head != head);
+            used.retain(|statement| statement.head_height != head);
         } else if !can_serve_adopted_block {
             used.retain(|statement| !holders.contains(&statement.author));
         }
@@ -332,7 +337,7 @@ fn fill_seats(
     let ready_newcomers = newcomers.iter().filter(|node| is_ready(node)).count();
     Ok(RecoveryValidatorChoice {
         members,
-        ready_to_vote: reachable_survivors + ready_newcomers.min(free_seats),
+        members_ready_to_vote: reachable_survivors + ready_newcomers.min(free_seats),
         reachable_survivors,
     })
 }
@@ -364,7 +369,7 @@ fn fill_owned_seats(
 
     let mut new_set = RecoveryValidatorChoice {
         members: Vec::new(),
-        ready_to_vote: 0,
+        members_ready_to_vote: 0,
         reachable_survivors: 0,
     };
     for (position, (member, seat)) in old_set.members().iter().zip(&ownership.seats).enumerate() {
@@ -376,10 +381,10 @@ fn fill_owned_seats(
 
         let new_member = if is_sealed && reachable.contains(&member.public_key) {
             new_set.reachable_survivors += 1;
-            new_set.ready_to_vote += 1;
+            new_set.members_ready_to_vote += 1;
             member.clone()
         } else if let Some(index) = spares.iter().position(is_endorsed_for_seat) {
-            new_set.ready_to_vote += 1;
+            new_set.members_ready_to_vote += 1;
             spares.remove(index).member.clone()
         } else if is_sealed {
             member.clone()
@@ -401,7 +406,7 @@ pub(super) fn build_record(
     let epochs = &cluster.epochs;
     let old_epoch = prospect.assessment.predecessor_epoch();
     let old_set = epochs
-        .sets
+        .validator_sets
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
     let used_statements: Vec<&SignedSealStatement> = statements
@@ -437,7 +442,7 @@ pub(super) fn build_record(
             ballot: intent.ballot,
             seal_statements: used_statements.into_iter().cloned().collect(),
             base_block_hash: base,
-            is_base_adopted: prospect.assessment.adopted_lock.is_some(),
+            finalizes_locked_base_block: prospect.assessment.lock_on_adopted_block.is_some(),
         })),
         ownership: cluster
             .endorsements
@@ -448,6 +453,6 @@ pub(super) fn build_record(
     if bytes > MAX_DRAFT_BYTES {
         return Err(RecoveryBlocker::RecordSize { bytes });
     }
-    check_draft(&epochs.chain, &draft, epochs.sets)?;
+    check_draft(&epochs.chain, &draft, epochs.validator_sets)?;
     Ok(draft)
 }

@@ -34,10 +34,16 @@ impl Recovery {
         validators: Option<&ValidatorSet>,
         ballot_in_lease: Option<Ballot>,
     ) -> Option<Ballot> {
-        self.lease = ballot_in_lease.map_or(LeaseEvidence::Blank, LeaseEvidence::NamesBallot);
+        self.lease_evidence =
+            ballot_in_lease.map_or(LeaseEvidence::Blank, LeaseEvidence::NamesBallot);
 
         let start = self.current_start()?;
-        if self.durable.ballot_state.provenance.is_unconfirmed() {
+        if self
+            .durable_state
+            .ballot_state
+            .store_provenance
+            .is_unconfirmed()
+        {
             return None;
         }
 
@@ -50,7 +56,7 @@ impl Recovery {
             self.is_open() || self.doubt_about_store(validators?, start).is_none()
         };
 
-        let next_ballot = self.durable.ballot_state.next_ballot(start);
+        let next_ballot = self.durable_state.ballot_state.next_ballot(start);
         let newest_own_ballot = Ballot {
             attempt: next_ballot.attempt - 1,
             ..next_ballot
@@ -80,19 +86,20 @@ impl Recovery {
             registry_starts: starts,
             ballot_state,
             ..
-        } = &self.durable;
-        starts.contains(&ballot.start) && (ballot.attempt == 0 || ballot_state.knows(ballot))
+        } = &self.durable_state;
+        starts.contains(&ballot.registry_start)
+            && (ballot.attempt == 0 || ballot_state.knows(ballot))
     }
 
     /// Returns a reason to wait if the lease names a ballot that this store does not know. There is
     /// none during a takeover, because the operator has then decided that this store continues.
     pub(super) fn evidence_of_newer_store(&self) -> Option<RecoverySummary> {
-        let LeaseEvidence::NamesBallot(ballot) = self.lease else {
+        let LeaseEvidence::NamesBallot(ballot) = self.lease_evidence else {
             return None;
         };
 
-        let intent = self.durable.ballot_state.intent;
-        let is_taking_over = intent.is_some_and(|intent| intent.take_over);
+        let intent = self.durable_state.ballot_state.current_attempt;
+        let is_taking_over = intent.is_some_and(|intent| intent.is_takeover);
         if self.store_knows(&ballot) || is_taking_over || mutant!(NewerStoreIgnored) {
             return None;
         }
@@ -101,7 +108,8 @@ impl Recovery {
 
     /// Returns whether directives of `ballot` may be sent: the lease names it, or there is none.
     pub(super) fn lease_allows(&self, ballot: Ballot) -> bool {
-        self.lease == LeaseEvidence::Absent || self.lease == LeaseEvidence::NamesBallot(ballot)
+        self.lease_evidence == LeaseEvidence::Absent
+            || self.lease_evidence == LeaseEvidence::NamesBallot(ballot)
     }
 
     /// Waits until the lease names the ballot of the open recovery.

@@ -17,7 +17,7 @@ use axolotl_common::{
 use super::{
     KnownEpochs, REINTRODUCTION_INTERVAL, RecoveryAdvice, RecoveryClusterView, RecoveryStep,
     RecoveryWrite, STALL_REPORT_TTL,
-    answers::{CollectedAnswers, RecoveryAnswerFault},
+    answers::{CollectedRecoveryAnswers, RecoveryAnswerFault},
     draft::{self, ReachableKeys},
     lease::LeaseEvidence,
     report::RecoverySummary,
@@ -45,7 +45,7 @@ pub(super) enum SentDirective {
 
 /// The draft that nodes are being asked to stage.
 #[derive(Clone, Debug)]
-pub(super) struct DraftInStaging {
+pub(super) struct RecoveryDraftAwaitingAcks {
     /// The ballot under which the draft is staged. A draft that an earlier registry made names an
     /// older ballot in its handover.
     pub(super) ballot: Ballot,
@@ -69,9 +69,9 @@ const PROBE_BURST: f64 = 8.0;
 /// The registry's recovery state: a copy of the stored part, and the part that a crash loses.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    pub(super) durable: DurableRecoveryState,
+    pub(super) durable_state: DurableRecoveryState,
     pub(super) timings: Timings,
-    pub(super) answers: CollectedAnswers,
+    pub(super) answers: CollectedRecoveryAnswers,
     /// For each reachable node, the number of its control stream, and since when it has been
     /// reachable through that stream.
     pub(super) reachable_nodes: BTreeMap<PublicKey, (u64, Now)>,
@@ -81,7 +81,7 @@ pub struct Recovery {
     registry_start_resent_at: BTreeMap<PublicKey, Now>,
     /// Whether this start took over from another registry.
     has_taken_over: bool,
-    pub(super) lease: LeaseEvidence,
+    pub(super) lease_evidence: LeaseEvidence,
     /// Whether the lease can prove that this store is the newest. A lease that is local to a
     /// machine can do so only while all validators run on that machine.
     pub(super) can_lease_prove_newest_store: bool,
@@ -89,9 +89,9 @@ pub struct Recovery {
     pub(super) quorum_lost_since: Option<Now>,
     /// Since when the current ballot has been collecting statements.
     pub(super) sealing_since: Option<Now>,
-    pub(super) draft: Option<DraftInStaging>,
+    pub(super) draft: Option<RecoveryDraftAwaitingAcks>,
     /// The height that nodes report as undecided, and the time of the last such report.
-    pub(super) stall_report: Option<(Height, Now)>,
+    pub(super) last_reported_undecided_height: Option<(Height, Now)>,
     /// Limits the rate of the probes that those reports cause.
     probe_rate_limit: TokenBucket,
     /// The status that the last step produced, without the list of events.
@@ -104,19 +104,19 @@ impl Recovery {
     /// Creates the state of a new process. The last start in the store must be that of the process.
     pub fn new(durable: DurableRecoveryState, timings: Timings) -> Self {
         Self {
-            durable,
+            durable_state: durable,
             timings,
-            answers: CollectedAnswers::default(),
+            answers: CollectedRecoveryAnswers::default(),
             reachable_nodes: BTreeMap::new(),
             last_directives: BTreeMap::new(),
             registry_start_resent_at: BTreeMap::new(),
             has_taken_over: false,
-            lease: LeaseEvidence::default(),
+            lease_evidence: LeaseEvidence::default(),
             can_lease_prove_newest_store: true,
             quorum_lost_since: None,
             sealing_since: None,
             draft: None,
-            stall_report: None,
+            last_reported_undecided_height: None,
             probe_rate_limit: TokenBucket::new(PROBES_PER_SECOND, PROBE_BURST),
             status: None,
             survivors_lack_final_block: false,
@@ -125,12 +125,12 @@ impl Recovery {
 
     /// Returns the stored part of the state.
     pub fn durable(&self) -> &DurableRecoveryState {
-        &self.durable
+        &self.durable_state
     }
 
     /// Returns the start of this process; `None` if the store lists no start.
     pub(super) fn current_start(&self) -> Option<RegistryStart> {
-        self.durable.registry_starts.last().copied()
+        self.durable_state.registry_starts.last().copied()
     }
 
     /// Returns what `/status` shows about recovery; `None` while there is nothing to report.
@@ -140,19 +140,19 @@ impl Recovery {
 
     /// Returns whether a recovery is under way. It then chooses the validators, not the planner.
     pub fn is_open(&self) -> bool {
-        self.durable.ballot_state.intent.is_some()
+        self.durable_state.ballot_state.current_attempt.is_some()
     }
 
     /// Records a node's report that `height` is not being decided. Of the recent reports the
     /// highest counts, because a node that lags reports a height that others have already decided.
     pub fn on_stall_report(&mut self, height: Height, now: Now) {
-        let stalled_height = match self.stall_report {
+        let stalled_height = match self.last_reported_undecided_height {
             Some((earlier_height, at)) if now.saturating_sub(at) < STALL_REPORT_TTL => {
                 earlier_height.max(height)
             }
             _ => height,
         };
-        self.stall_report = Some((stalled_height, now));
+        self.last_reported_undecided_height = Some((stalled_height, now));
     }
 
     /// Returns whether a report may cause a probe of all nodes now, and if so counts that probe.
@@ -179,12 +179,12 @@ impl Recovery {
             RecoveryWrite::Ballots(ballots) => self.replace_ballot_state(ballots.clone()),
             RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
-                self.durable
+                self.durable_state
                     .seal_statements
                     .insert(author, (**signed).clone());
             }
             RecoveryWrite::SignRecord { .. } => {
-                self.replace_ballot_state(self.durable.ballot_state.without_intent());
+                self.replace_ballot_state(self.durable_state.ballot_state.without_intent());
             }
             // These writes change only the epoch records, which are not kept here: the caller
             // passes them to each step in the `RecoveryClusterView`.
@@ -197,7 +197,7 @@ impl Recovery {
     /// Continues as a new start after an operator has allowed a takeover. `starts` must be durable.
     /// It ends with the new start, and includes those of the registries that this one replaces.
     pub fn take_over_as(&mut self, starts: Vec<RegistryStart>) {
-        self.durable.registry_starts = starts;
+        self.durable_state.registry_starts = starts;
         self.has_taken_over = true;
     }
 
@@ -205,7 +205,7 @@ impl Recovery {
     /// decides whether to obey this registry.
     pub fn introduction(&self) -> Directive {
         Directive::Meet {
-            registry_start_history: self.durable.registry_starts.clone(),
+            registry_start_history: self.durable_state.registry_starts.clone(),
             take_over: self.has_taken_over,
         }
     }
@@ -249,14 +249,14 @@ impl Recovery {
         // earlier run on this store, the introduction or its answer may have been lost. If it is a
         // run that this store does not know, the node refuses this registry, so asking is useless.
         let has_not_confirmed_start = answers.accepted_registry_start.is_none_or(|accepted| {
-            accepted != start && self.durable.registry_starts.contains(&accepted)
+            accepted != start && self.durable_state.registry_starts.contains(&accepted)
         });
 
         // If the node reported a record that could not be verified, have it send the record again:
         // the store may have learned the record's predecessor since.
         has_not_confirmed_start
             || self.answers.unverified_epoch(key, in_force).is_some()
-            || answers.epoch_of_unknown_owners > Some(in_force)
+            || answers.unknown_signer_record_epoch > Some(in_force)
     }
 
     /// Replaces intent and ballots. The draft belongs to the sealing phase of one ballot, and is
@@ -264,14 +264,14 @@ impl Recovery {
     fn replace_ballot_state(&mut self, ballots: RecoveryBallotState) {
         let ballot_and_phase = |state: &RecoveryBallotState| {
             state
-                .intent
+                .current_attempt
                 .map(|intent| (intent.ballot, intent.has_ordered_seal))
         };
-        if ballot_and_phase(&self.durable.ballot_state) != ballot_and_phase(&ballots) {
+        if ballot_and_phase(&self.durable_state.ballot_state) != ballot_and_phase(&ballots) {
             self.draft = None;
             self.sealing_since = None;
         }
-        self.durable.ballot_state = ballots;
+        self.durable_state.ballot_state = ballots;
     }
 
     /// Returns the next step, and updates the status.
@@ -360,9 +360,16 @@ impl Recovery {
         };
 
         let epochs = KnownEpochs {
-            sets: &sets,
-            newest_planned: stored_epochs.newest_planned.max(Some(epoch)),
-            oldest_planned: Some(stored_epochs.oldest_planned.unwrap_or(epoch).min(epoch)),
+            validator_sets: &sets,
+            newest_pending_planned_epoch: stored_epochs
+                .newest_pending_planned_epoch
+                .max(Some(epoch)),
+            oldest_pending_planned_epoch: Some(
+                stored_epochs
+                    .oldest_pending_planned_epoch
+                    .unwrap_or(epoch)
+                    .min(epoch),
+            ),
             ..stored_epochs
         };
         let cluster_with_record = RecoveryClusterView {
@@ -391,13 +398,13 @@ impl Recovery {
 
     /// Checks that this registry may act, and then returns the next step for the stored intent.
     fn advance(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) -> RecoveryStep {
-        if let Some(fence) = &cluster.fence {
+        if let Some(fence) = &cluster.registry_fence_reason {
             self.show_fence(cluster, fence);
             return RecoveryStep::Wait;
         }
 
         // Once a recovery's record is signed, it only remains for the nodes to receive it.
-        if let Some(epoch) = cluster.epochs.pending_recovery {
+        if let Some(epoch) = cluster.epochs.pending_recovery_epoch {
             let summary = RecoverySummary::RecordSigned { epoch };
             self.set_status(cluster, RecoveryPhase::Recorded, &summary);
             return RecoveryStep::Wait;
@@ -415,18 +422,23 @@ impl Recovery {
             self.show_doubtful_store(cluster, &RecoverySummary::Fenced(fence));
             return RecoveryStep::Wait;
         }
-        if self.durable.ballot_state.provenance.is_unconfirmed() {
+        if self
+            .durable_state
+            .ballot_state
+            .store_provenance
+            .is_unconfirmed()
+        {
             return self.await_takeover(cluster, set, start);
         }
 
-        match self.durable.ballot_state.intent {
+        match self.durable_state.ballot_state.current_attempt {
             // An earlier run of the registry opened this recovery. Each run numbers its attempts
             // with ballots of its own, so continue under a new ballot.
-            Some(intent) if intent.ballot.start != start => {
+            Some(intent) if intent.ballot.registry_start != start => {
                 self.open_ballot(intent, start, RecoveryBallotReason::Resumed)
             }
             Some(intent) if !self.lease_allows(intent.ballot) => self.await_lease(cluster),
-            Some(intent) if intent.take_over => {
+            Some(intent) if intent.is_takeover => {
                 self.advance_takeover(cluster, intent, set, start, now)
             }
             Some(intent) => self.advance_attempt(cluster, intent, set, now),
@@ -460,13 +472,13 @@ impl Recovery {
         set: &ValidatorSet,
         start: RegistryStart,
     ) -> RecoveryStep {
-        let ballots = &self.durable.ballot_state;
-        if ballots.provenance == StoreProvenance::Adopted
+        let ballots = &self.durable_state.ballot_state;
+        if ballots.store_provenance == StoreProvenance::Adopted
             && self.answers.members_accepting(set, start).len() >= set.quorum()
         {
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(RecoveryBallotState {
-                    provenance: StoreProvenance::Own,
+                    store_provenance: StoreProvenance::Own,
                     ..ballots.clone()
                 }),
                 milestone: RecoveryMilestone::TakenOver {
@@ -503,7 +515,7 @@ impl Recovery {
         // Keep the answers of current and future validators, even if their nodes are gone.
         let current_and_later_sets: Vec<&ValidatorSet> = cluster
             .epochs
-            .sets
+            .validator_sets
             .range(cluster.epochs.in_force..)
             .map(|(_, set)| set)
             .collect();
@@ -516,18 +528,18 @@ impl Recovery {
     /// Returns a write that removes what the store holds about a recovery attempt, once a later
     /// epoch than those it was to seal (stop all voting in) is in force.
     fn clear_obsolete_attempt(&self, cluster: &RecoveryClusterView<'_>) -> Option<RecoveryStep> {
-        let ballots = &self.durable.ballot_state;
+        let ballots = &self.durable_state.ballot_state;
         let in_force = cluster.epochs.in_force;
 
         // A higher epoch is in force, so the members that sealed for an abandoned attempt can vote
         // again. The note that they need such an epoch can go.
         if ballots
-            .abandoned_seal_epoch
+            .seal_epoch_of_abandoned_attempt
             .is_some_and(|sealed| in_force > sealed)
         {
             return Some(RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(RecoveryBallotState {
-                    abandoned_seal_epoch: None,
+                    seal_epoch_of_abandoned_attempt: None,
                     ..ballots.clone()
                 }),
                 milestone: RecoveryMilestone::Healed {
@@ -536,7 +548,10 @@ impl Recovery {
             });
         }
 
-        if ballots.intent.is_some_and(|intent| in_force > intent.epoch) {
+        if ballots
+            .current_attempt
+            .is_some_and(|intent| in_force > intent.seal_through_epoch)
+        {
             return Some(RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots.without_intent()),
                 milestone: RecoveryMilestone::Completed {
@@ -553,7 +568,7 @@ impl Recovery {
         let min_refusals = set.rule().byzantine_faults(set.len()) + 1;
         let refusals: Vec<(NodeId, u64)> = self
             .answers
-            .refusing_members(&self.durable, set)
+            .refusing_members(&self.durable_state, set)
             .map(|(label, start)| (label.clone(), start.start_number))
             .collect();
         (refusals.len() >= min_refusals).then_some(RegistryFenceReason::Refused {
@@ -568,10 +583,11 @@ impl Recovery {
         set: &ValidatorSet,
         start: RegistryStart,
     ) -> Option<RecoverySummary> {
-        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
+        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable_state, set) {
             return Some(RecoverySummary::UnknownBallot { node, ballot });
         }
-        if self.can_lease_prove_newest_store && matches!(self.lease, LeaseEvidence::NamesBallot(_))
+        if self.can_lease_prove_newest_store
+            && matches!(self.lease_evidence, LeaseEvidence::NamesBallot(_))
         {
             return self.evidence_of_newer_store();
         }
@@ -600,7 +616,11 @@ impl Recovery {
                     .get(key)
                     .is_some_and(|node| node.is_expected_to_vote)
             })
-            .filter(|key| !self.answers.is_sealed(&self.durable, key, set.epoch()))
+            .filter(|key| {
+                !self
+                    .answers
+                    .is_sealed(&self.durable_state, key, set.epoch())
+            })
             .count()
     }
 
@@ -616,13 +636,13 @@ impl Recovery {
             "a start opens only its own ballots"
         );
 
-        let ballot = self.durable.ballot_state.next_ballot(start);
+        let ballot = self.durable_state.ballot_state.next_ballot(start);
         let intent = RecoveryIntent { ballot, ..intent };
         RecoveryStep::Write {
-            change: RecoveryWrite::Ballots(self.durable.ballot_state.with_intent(intent)),
+            change: RecoveryWrite::Ballots(self.durable_state.ballot_state.with_intent(intent)),
             milestone: RecoveryMilestone::BallotOpened {
                 ballot,
-                seal_through_epoch: intent.epoch,
+                seal_through_epoch: intent.seal_through_epoch,
                 why,
             },
         }
@@ -644,7 +664,7 @@ impl Recovery {
 
         // Give crashed validators time to restart, unless the runtime proves that they will not.
         let quorum_lost_since = *self.quorum_lost_since.get_or_insert(now);
-        let probe_ends_at = quorum_lost_since + self.timings.quorum_loss_grace;
+        let probe_ends_at = quorum_lost_since + self.timings.recovery_delay_after_quorum_loss;
         let validators_may_return = now < probe_ends_at || cluster.awaits_validator_restarts;
         if validators_may_return && !cluster.exits_prove_quorum_loss {
             self.set_status(
@@ -677,16 +697,16 @@ impl Recovery {
         }
 
         let intent = RecoveryIntent {
-            ballot: self.durable.ballot_state.next_ballot(start),
-            epoch: cluster
+            ballot: self.durable_state.ballot_state.next_ballot(start),
+            seal_through_epoch: cluster
                 .epochs
-                .newest_planned
+                .newest_pending_planned_epoch
                 .unwrap_or(cluster.epochs.in_force),
             has_ordered_seal: false,
-            is_counting_unsealed: false,
-            trusts_survivors: false,
+            is_checking_for_unsealed_quorum: false,
+            assumes_honest_survivors: false,
             accepts_block_loss: false,
-            take_over: false,
+            is_takeover: false,
         };
         self.open_ballot(intent, start, RecoveryBallotReason::QuorumLost)
     }
@@ -703,11 +723,20 @@ impl Recovery {
         // unnecessary, unless it changes the owners, because its approval can take days.
         let shares_of = |set: &ValidatorSet| set.ownership().map(Ownership::shares);
         let changes_owners = |epoch| {
-            let planned_set = cluster.epochs.sets.get(&epoch);
+            let planned_set = cluster.epochs.validator_sets.get(&epoch);
             planned_set.is_some_and(|planned_set| shares_of(planned_set) != shares_of(set))
         };
-        let may_have_sealed_members = self.durable.ballot_state.abandoned_seal_epoch.is_some();
-        if may_have_sealed_members && cluster.epochs.newest_planned.is_none_or(changes_owners) {
+        let may_have_sealed_members = self
+            .durable_state
+            .ballot_state
+            .seal_epoch_of_abandoned_attempt
+            .is_some();
+        if may_have_sealed_members
+            && cluster
+                .epochs
+                .newest_pending_planned_epoch
+                .is_none_or(changes_owners)
+        {
             return RecoveryStep::Write {
                 change: RecoveryWrite::RenumberEpoch {
                     members: set.members().to_vec(),
@@ -716,7 +745,7 @@ impl Recovery {
             };
         }
 
-        if let Some((stalled_height, reported_at)) = self.stall_report {
+        if let Some((stalled_height, reported_at)) = self.last_reported_undecided_height {
             let is_recent = now.saturating_sub(reported_at) < STALL_REPORT_TTL;
             let mut nodes = cluster.nodes.values();
             let is_decided = nodes.any(|node| node.height >= stalled_height);
@@ -808,7 +837,7 @@ impl Recovery {
 
     /// Returns the highest epoch that the open recovery seals; `None` unless it is sealing.
     pub fn epoch_being_sealed(&self) -> Option<Epoch> {
-        let intent = self.durable.ballot_state.intent?;
-        intent.has_ordered_seal.then_some(intent.epoch)
+        let intent = self.durable_state.ballot_state.current_attempt?;
+        intent.has_ordered_seal.then_some(intent.seal_through_epoch)
     }
 }

@@ -95,19 +95,19 @@ pub struct KnownEpochs<'a> {
     /// Identity of the chain.
     pub chain: ChainRef,
     /// Height of the genesis block.
-    pub origin: Origin,
+    pub genesis_height: Origin,
     /// The validator set of every record that was ever signed.
-    pub sets: &'a ValidatorSets,
+    pub validator_sets: &'a ValidatorSets,
     /// Height and hash of every block that a recovery or forced record in the store made final.
     pub blocks_finalized_by_recovery: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
     pub in_force: Epoch,
     /// The newest planned record that is signed and not in force.
-    pub newest_planned: Option<Epoch>,
+    pub newest_pending_planned_epoch: Option<Epoch>,
     /// The oldest planned record that a block may still carry.
-    pub oldest_planned: Option<Epoch>,
+    pub oldest_pending_planned_epoch: Option<Epoch>,
     /// A recovery or forced record that is signed, and that no node reports to be in force yet.
-    pub pending_recovery: Option<Epoch>,
+    pub pending_recovery_epoch: Option<Epoch>,
     /// The keys that may sign records.
     pub authorities: &'a GenesisAuthorities,
 }
@@ -115,7 +115,7 @@ pub struct KnownEpochs<'a> {
 impl KnownEpochs<'_> {
     /// Returns the highest number of any record that was ever signed.
     pub fn highest_signed(&self) -> Epoch {
-        self.sets
+        self.validator_sets
             .keys()
             .next_back()
             .copied()
@@ -133,7 +133,7 @@ impl KnownEpochs<'_> {
 
     /// Returns the validators in force.
     pub fn set_in_force(&self) -> Option<&ValidatorSet> {
-        self.sets.get(&self.in_force)
+        self.validator_sets.get(&self.in_force)
     }
 }
 
@@ -200,7 +200,7 @@ pub struct RecoveryClusterView<'a> {
     /// the status.
     pub expects_replacements: bool,
     /// Why the registry must not act at all, such as a partition, an outdated store or a shutdown.
-    pub fence: Option<RegistryFenceReason>,
+    pub registry_fence_reason: Option<RegistryFenceReason>,
 }
 
 /// A write that must be durable before anything else happens.

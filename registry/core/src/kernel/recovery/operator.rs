@@ -24,7 +24,7 @@ pub struct GrantedRecovery {
     /// the process keeps its start.
     pub new_registry_starts: Vec<RegistryStart>,
     /// The new intent and ballots.
-    pub ballots: RecoveryBallotState,
+    pub ballot_state: RecoveryBallotState,
     /// The event that reports the decision.
     pub milestone: RecoveryMilestone,
 }
@@ -50,20 +50,20 @@ impl Recovery {
         let set = epochs.set_in_force().ok_or(RecoveryRefusal::NoChain)?;
         let start = self.current_start().ok_or(RecoveryRefusal::NoChain)?;
         let in_force = set.epoch();
-        if request.epoch != in_force {
-            let named = request.epoch;
+        if request.epoch_in_force != in_force {
+            let named = request.epoch_in_force;
             return Err(RecoveryRefusal::Epoch {
                 requested_epoch: named,
                 in_force,
             });
         }
-        if let Some(epoch) = epochs.pending_recovery {
+        if let Some(epoch) = epochs.pending_recovery_epoch {
             return Err(RecoveryRefusal::RecordSigned { epoch });
         }
 
         // An operator cannot override a fence, which forbids this registry to act. A store that is
         // older than the chain, for example, is unable to continue that chain.
-        if let Some(fence) = &cluster.fence {
+        if let Some(fence) = &cluster.registry_fence_reason {
             return Err(RecoveryRefusal::Fenced(fence.clone()));
         }
 
@@ -75,8 +75,8 @@ impl Recovery {
         // A recovery that may lose blocks also needs the approval of the chain's offline keys or
         // owners, if it has any.
         let is_forced = granted
-            .ballots
-            .intent
+            .ballot_state
+            .current_attempt
             .is_some_and(|intent| intent.accepts_block_loss);
         if is_forced {
             let approvals = &request.approvals;
@@ -89,7 +89,8 @@ impl Recovery {
                     timeline_to_disown: None,
                 });
             }
-            granted.ballots.data_loss_approvals = valid_data_loss_approvals(epochs, set, approvals);
+            granted.ballot_state.data_loss_approvals =
+                valid_data_loss_approvals(epochs, set, approvals);
         }
         Ok(granted)
     }
@@ -111,7 +112,7 @@ impl Recovery {
             return Ok(());
         }
 
-        let is_unknown_start = |start| !self.durable.registry_starts.contains(&start);
+        let is_unknown_start = |start| !self.durable_state.registry_starts.contains(&start);
         let mut obeyed_generations: Vec<u64> = set
             .members()
             .iter()
@@ -145,16 +146,23 @@ impl Recovery {
     fn may_have_outdated_store(&self, set: &ValidatorSet, start: RegistryStart) -> bool {
         let is_refused_by_a_member = self
             .answers
-            .refusing_members(&self.durable, set)
+            .refusing_members(&self.durable_state, set)
             .next()
             .is_some();
-        let has_unknown_ballot = self.answers.unknown_ballot(&self.durable, set).is_some();
+        let has_unknown_ballot = self
+            .answers
+            .unknown_ballot(&self.durable_state, set)
+            .is_some();
 
         // `doubt_about_store` reports that no quorum has accepted this run of the registry. That is
         // no sign of an outdated store if the run continues an open recovery, whose quorum is lost.
         is_refused_by_a_member
             || has_unknown_ballot
-            || self.durable.ballot_state.provenance.is_unconfirmed()
+            || self
+                .durable_state
+                .ballot_state
+                .store_provenance
+                .is_unconfirmed()
             || self.evidence_of_newer_store().is_some()
             || (self.doubt_about_store(set, start).is_some() && !self.is_open())
     }
@@ -171,10 +179,13 @@ impl Recovery {
         }
 
         let base_intent = self.open_or_new_intent(cluster, start);
-        let newest_planned = cluster.epochs.newest_planned.unwrap_or_default();
+        let newest_planned = cluster
+            .epochs
+            .newest_pending_planned_epoch
+            .unwrap_or_default();
         let intent = RecoveryIntent {
-            epoch: newest_planned.max(base_intent.epoch),
-            take_over: true,
+            seal_through_epoch: newest_planned.max(base_intent.seal_through_epoch),
+            is_takeover: true,
             ..base_intent
         };
 
@@ -251,7 +262,7 @@ impl Recovery {
         // takeover, after which they accept this registry.
         if may_have_outdated_store {
             let intent = RecoveryIntent {
-                take_over: true,
+                is_takeover: true,
                 accepts_block_loss: true,
                 has_ordered_seal: true,
                 ..base_intent
@@ -273,8 +284,8 @@ impl Recovery {
         let only_waives_margin = survivors >= needed && !may_be_stuck;
         let forced = !only_waives_margin;
         let intent = RecoveryIntent {
-            ballot: self.durable.ballot_state.next_ballot(start),
-            trusts_survivors: only_waives_margin,
+            ballot: self.durable_state.ballot_state.next_ballot(start),
+            assumes_honest_survivors: only_waives_margin,
             accepts_block_loss: forced,
             has_ordered_seal: forced || base_intent.has_ordered_seal,
             ..base_intent
@@ -289,7 +300,7 @@ impl Recovery {
         };
         Ok(GrantedRecovery {
             new_registry_starts: Vec::new(),
-            ballots: self.durable.ballot_state.with_intent(intent),
+            ballot_state: self.durable_state.ballot_state.with_intent(intent),
             milestone,
         })
     }
@@ -309,7 +320,7 @@ impl Recovery {
         // The recovery must complete an earlier draft record after a takeover, or if that draft is
         // binding (its nodes will accept no other). The members of that draft may be lost.
         let is_binding = |draft: &EpochRecord| cluster.epochs.is_draft_binding(draft);
-        if intent.take_over || self.answers.newest_staged_draft(is_binding).is_some() {
+        if intent.is_takeover || self.answers.newest_staged_draft(is_binding).is_some() {
             return true;
         }
 
@@ -327,16 +338,18 @@ impl Recovery {
         cluster: &RecoveryClusterView<'_>,
         start: RegistryStart,
     ) -> RecoveryIntent {
-        let ballots = &self.durable.ballot_state;
+        let ballots = &self.durable_state.ballot_state;
         let epochs = &cluster.epochs;
-        ballots.intent.unwrap_or(RecoveryIntent {
+        ballots.current_attempt.unwrap_or(RecoveryIntent {
             ballot: ballots.next_ballot(start),
-            epoch: epochs.newest_planned.unwrap_or(epochs.in_force),
+            seal_through_epoch: epochs
+                .newest_pending_planned_epoch
+                .unwrap_or(epochs.in_force),
             has_ordered_seal: false,
-            is_counting_unsealed: false,
-            trusts_survivors: false,
+            is_checking_for_unsealed_quorum: false,
+            assumes_honest_survivors: false,
             accepts_block_loss: false,
-            take_over: false,
+            is_takeover: false,
         })
     }
 
@@ -354,7 +367,7 @@ impl Recovery {
         let (reported_starts, reported_ballots) =
             self.answers.reported_starts_and_ballots(&cluster.epochs);
         let stored_starts: BTreeSet<RegistryStart> =
-            self.durable.registry_starts.iter().copied().collect();
+            self.durable_state.registry_starts.iter().copied().collect();
         let highest_counter = reported_starts
             .iter()
             .chain(&stored_starts)
@@ -365,8 +378,8 @@ impl Recovery {
             id: new_start_id,
         };
 
-        let mut ballots = self.durable.ballot_state.clone();
-        ballots.provenance = StoreProvenance::Own;
+        let mut ballots = self.durable_state.ballot_state.clone();
+        ballots.store_provenance = StoreProvenance::Own;
         ballots.store_rollback_detected = false;
         for ballot in reported_ballots {
             ballots.record_ballot(ballot);
@@ -379,7 +392,7 @@ impl Recovery {
         let unknown_starts = reported_starts.difference(&stored_starts).copied();
         GrantedRecovery {
             new_registry_starts: unknown_starts.chain([new_start]).collect(),
-            ballots: ballots.with_intent(intent),
+            ballot_state: ballots.with_intent(intent),
             milestone,
         }
     }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use crate::types::{
-    milestone::DraftStagingProgress, platform::Platform, reason::RegistryFenceReason,
+    milestone::RecoveryRecordAckCounts, platform::Platform, reason::RegistryFenceReason,
     text::join_labels,
 };
 
@@ -124,7 +124,7 @@ pub enum RecoverySummary {
     Staging {
         /// Progress of staging.
         #[serde(flatten)]
-        staging: DraftStagingProgress,
+        staging: RecoveryRecordAckCounts,
         /// Nodes that refused to stage the draft.
         refusals: Vec<NodeObjection>,
     },

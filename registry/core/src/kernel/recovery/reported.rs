@@ -10,7 +10,7 @@ use axolotl_common::{
         MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room_for_recovery,
     },
     recovery::{
-        SealStatement, StatedLock, ValidatorSets, check_acknowledgements, check_draft,
+        SealStatement, SealStatementLock, ValidatorSets, check_acknowledgements, check_draft,
         check_governing_acknowledgements,
     },
 };
@@ -35,7 +35,7 @@ pub(super) fn is_oversized(signed: &SignedRecord) -> bool {
 impl KnownEpochs<'_> {
     /// Returns the validators of the record with this hash.
     pub(super) fn set_of_record(&self, record_hash: Hash) -> Option<&ValidatorSet> {
-        self.sets
+        self.validator_sets
             .values()
             .rfind(|set| set.record_hash() == record_hash)
     }
@@ -67,11 +67,11 @@ impl KnownEpochs<'_> {
         if check_acknowledgements(chain, signed, old_set).is_err() {
             return false;
         }
-        let Ok(assessment) = check_draft(chain, record, self.sets) else {
+        let Ok(assessment) = check_draft(chain, record, self.validator_sets) else {
             return false;
         };
 
-        let Some(lost_set) = self.sets.get(&assessment.governing_epoch) else {
+        let Some(lost_set) = self.validator_sets.get(&assessment.epoch_of_next_block) else {
             return false;
         };
         self.authorities
@@ -91,20 +91,23 @@ impl KnownEpochs<'_> {
             .filter(|signed| lock.is_some_and(|lock| self.could_be_carried_by(lock, signed)));
 
         ReportedHeadAndLock {
-            head_and_lock_round: (statement.head, lock.map(|lock| lock.proof_of_lock.round)),
+            head_and_lock_round: (
+                statement.head_height,
+                lock.map(|lock| lock.proof_of_lock.round),
+            ),
             record_in_locked_block: valid_record,
         }
     }
 
     /// Returns whether `lock` names this planned record, and the record is valid at its height.
-    fn could_be_carried_by(&self, lock: &StatedLock, signed: &SignedRecord) -> bool {
+    fn could_be_carried_by(&self, lock: &SealStatementLock, signed: &SignedRecord) -> bool {
         let Some(set) = self.set_in_force() else {
             return false;
         };
 
         let number = signed.record.number;
         let height = lock.proof_of_lock.height;
-        lock.carried_record_epoch == Some(number)
+        lock.locked_block_record_epoch == Some(number)
             && signed.size() < MAX_RECORD_BYTES
             && leaves_room_for_recovery(number, self.in_force)
             && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
@@ -119,7 +122,7 @@ impl KnownEpochs<'_> {
             return None;
         }
 
-        let mut sets = self.sets.clone();
+        let mut sets = self.validator_sets.clone();
         let planned_set = ValidatorSet::new(&self.chain, record, set_in_force.rule());
         sets.insert(record.number, planned_set);
         Some(sets)

@@ -18,13 +18,13 @@ use super::{
     ANSWER_TIMEOUT, DIRECTIVE_RETRY_INTERVAL, KnownEpochs, RecoveryClusterView, RecoveryStep,
     RecoveryWrite, STAGING_TIMEOUT,
     draft::{self, ReachableKeys},
-    machine::{DraftInStaging, Recovery, SentDirective},
+    machine::{Recovery, RecoveryDraftAwaitingAcks, SentDirective},
     report::{NodeObjection, RecoveryBlocker, RecoverySummary},
 };
 use crate::{
     Now, mutant,
     types::{
-        milestone::{DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone},
+        milestone::{RecoveryBallotReason, RecoveryMilestone, RecoveryRecordAckCounts},
         recovery_state::RecoveryIntent,
     },
 };
@@ -40,22 +40,24 @@ impl Recovery {
         now: Now,
     ) -> RecoveryStep {
         sim_assert!(
-            intent.has_ordered_seal && self.durable.ballot_state.intent == Some(intent),
+            intent.has_ordered_seal
+                && self.durable_state.ballot_state.current_attempt == Some(intent),
             "the intent to seal is stored"
         );
         sim_assert!(
-            self.current_start() == Some(intent.ballot.start) && self.lease_allows(intent.ballot),
+            self.current_start() == Some(intent.ballot.registry_start)
+                && self.lease_allows(intent.ballot),
             "the ballot belongs to this start, and the lease allows it"
         );
 
         // Store each statement before it is used, so that it still counts if its author is lost.
-        if let Some(signed) = self.answers.take_unsaved_statement(&self.durable) {
+        if let Some(signed) = self.answers.take_unsaved_statement(&self.durable_state) {
             let author = signed.statement.author;
             let milestone = RecoveryMilestone::NodeSealed {
                 node: cluster.nodes.get(&author).map(|node| node.label().clone()),
                 key: author,
                 sealed_through_epoch: signed.statement.sealed_epoch,
-                head_height: signed.statement.head,
+                head_height: signed.statement.head_height,
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Statement(Box::new(signed)),
@@ -72,7 +74,7 @@ impl Recovery {
         // which have been reachable for a while. Once a member has sealed, or the operator forces
         // the recovery, every reachable member is asked.
         let (reachable, steady) = self.reachable_and_steady_members(cluster, &intent, now);
-        let statements = &self.durable.seal_statements;
+        let statements = &self.durable_state.seal_statements;
         let has_stored_seal = statements
             .values()
             .any(|signed| signed.statement.sealed_epoch >= cluster.epochs.in_force);
@@ -119,7 +121,7 @@ impl Recovery {
 
         let directive = Directive::Seal {
             ballot: intent.ballot,
-            epoch: intent.epoch,
+            epoch: intent.seal_through_epoch,
             is_data_loss_accepted: intent.accepts_block_loss,
         };
         let kind = SentDirective::Seal(intent.ballot);
@@ -140,11 +142,11 @@ impl Recovery {
         intent: &RecoveryIntent,
         reachable_members: &ReachableKeys,
         now: Now,
-    ) -> Result<DraftInStaging, RecoveryBlocker> {
+    ) -> Result<RecoveryDraftAwaitingAcks, RecoveryBlocker> {
         self.check_no_unknown_record(cluster, intent)?;
 
         let epochs = &cluster.epochs;
-        let start_staging = |record: EpochRecord, block_holders| DraftInStaging {
+        let start_staging = |record: EpochRecord, block_holders| RecoveryDraftAwaitingAcks {
             ballot: intent.ballot,
             hash: record.hash(&epochs.chain),
             record,
@@ -153,7 +155,7 @@ impl Recovery {
             last_progress_at: now,
         };
         let is_valid = |draft: &EpochRecord| {
-            check_draft(&epochs.chain, draft, epochs.sets)
+            check_draft(&epochs.chain, draft, epochs.validator_sets)
                 .is_ok_and(|assessment| assessment.predecessor_epoch() >= epochs.in_force)
         };
 
@@ -162,7 +164,7 @@ impl Recovery {
         // its nodes will acknowledge no other.
         if !intent.accepts_block_loss
             && let Some(staged) = self.answers.newest_staged_draft(is_valid)
-            && (intent.take_over || epochs.is_draft_binding(&staged.draft))
+            && (intent.is_takeover || epochs.is_draft_binding(&staged.draft))
             && !mutant!(StagedDraftDropped)
         {
             let block_holders = reachable_members.iter().copied().collect();
@@ -176,7 +178,7 @@ impl Recovery {
             |key| intent.accepts_block_loss && self.reachable_nodes.contains_key(key),
             is_valid,
         );
-        let mut signed_statements = self.durable.seal_statements.clone();
+        let mut signed_statements = self.durable_state.seal_statements.clone();
         if let Some(handover) = staged_handover {
             add_locks_of_handover(&mut signed_statements, handover);
         }
@@ -215,7 +217,7 @@ impl Recovery {
         // One Byzantine validator can invent a draft or record that no known authority has signed.
         // So such a report holds up only a takeover from a lost registry, and only until the
         // operator accepts data loss.
-        let heeds_unsigned_reports = intent.take_over && !intent.accepts_block_loss;
+        let heeds_unsigned_reports = intent.is_takeover && !intent.accepts_block_loss;
 
         for member in Self::sets_to_seal(cluster, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
@@ -249,7 +251,7 @@ impl Recovery {
             answers.staged_draft_epoch
         };
 
-        let highest = unknown_draft.max(answers.epoch_of_unknown_owners)?;
+        let highest = unknown_draft.max(answers.unknown_signer_record_epoch)?;
         (highest > epochs.in_force).then_some(highest)
     }
 
@@ -387,7 +389,7 @@ fn add_locks_of_handover(
         let earlier = &signed.statement;
         let has_higher_head_since = statements
             .get(&earlier.author)
-            .is_some_and(|stored| stored.statement.head > earlier.head);
+            .is_some_and(|stored| stored.statement.head_height > earlier.head_height);
         if earlier.lock.is_some() && !has_higher_head_since {
             statements.insert(earlier.author, signed.clone());
         }
@@ -404,7 +406,7 @@ fn reason_to_replace_draft(
     // After a takeover from a lost registry, that registry may have signed this draft, which may
     // thus be in force somewhere. A binding draft cannot be replaced either: its nodes will
     // acknowledge no other.
-    if intent.take_over || cluster.epochs.is_draft_binding(record) {
+    if intent.is_takeover || cluster.epochs.is_draft_binding(record) {
         return None;
     }
 
@@ -434,7 +436,7 @@ fn staging_progress(
     old_set: &ValidatorSet,
     set_in_force: &ValidatorSet,
     acknowledgements: &[DraftAcknowledgement],
-) -> DraftStagingProgress {
+) -> RecoveryRecordAckCounts {
     let count_staged = |members: &[Member]| {
         members
             .iter()
@@ -456,13 +458,13 @@ fn staging_progress(
     };
 
     let new_validators = record.members.len();
-    DraftStagingProgress {
+    RecoveryRecordAckCounts {
         epoch: record.number,
         new_validators,
-        new_validators_staged: count_staged(&record.members),
-        new_validators_needed: old_set.rule().quorum(new_validators),
-        old_validators_staged: count_staged(earlier_set.members()),
-        old_validators_needed: needed_from(earlier_set),
+        acks_from_new_validators: count_staged(&record.members),
+        acks_needed_from_new_validators: old_set.rule().quorum(new_validators),
+        acks_from_old_validators: count_staged(earlier_set.members()),
+        acks_needed_from_old_validators: needed_from(earlier_set),
     }
 }
 

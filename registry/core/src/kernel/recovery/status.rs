@@ -23,7 +23,7 @@ impl Recovery {
         set: &ValidatorSet,
         key: &PublicKey,
     ) -> bool {
-        let statement = self.durable.seal_statements.get(key);
+        let statement = self.durable_state.seal_statements.get(key);
         cluster
             .nodes
             .get(key)
@@ -55,16 +55,16 @@ impl Recovery {
         };
 
         let survivors = self.count_survivors(cluster, set);
-        let intent = self.durable.ballot_state.intent;
+        let intent = self.durable_state.ballot_state.current_attempt;
         self.status = Some(RecoveryStatus {
             phase,
-            epoch: set.epoch(),
+            epoch_without_quorum: set.epoch(),
             ballot: intent.map(|intent| intent.ballot.to_string()),
             validator_count: set.len(),
             quorum: set.quorum(),
             survivor_count: survivors,
             required_survivors: min_survivors(set),
-            tolerated_liars: safety_margin(survivors, set),
+            tolerated_lying_survivors: safety_margin(survivors, set),
             summary: summary.into(),
             advice: None,
             steps: Vec::new(),
@@ -227,7 +227,7 @@ impl Recovery {
                 return None;
             }
             Some(NodeObjection {
-                why: preview.veto.clone()?,
+                why: preview.seal_refusal_reason.clone()?,
                 node: member.node_id.clone(),
             })
         });

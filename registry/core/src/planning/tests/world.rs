@@ -269,11 +269,11 @@ impl World {
             condition: self.condition(*number),
             is_leader: self.set.first() == Some(number),
             last_seen_at: (!self.deaf && self.speaks(*number)).then_some(self.now),
-            has_recent_report: !self.deaf && self.speaks(*number),
+            was_recently_heard_from: !self.deaf && self.speaks(*number),
             is_catching_up: false,
-            undelivered_votes: None,
+            vote_silence: None,
             is_instance_running: Some(self.nodes.get(number).is_some_and(runs)),
-            instance: Some(NodeId::numbered(*number)),
+            instance_label: Some(NodeId::numbered(*number)),
         });
         let seats: Vec<Seat> = seats.collect();
         let mut candidates: Vec<Candidate> = self
@@ -294,7 +294,7 @@ impl World {
                     CandidateStage::NotReady(NodeStateReason::Syncing)
                 },
                 instance: Some((NodeId::numbered(*number), node.origin)),
-                surplus_since: node.surplus,
+                not_needed_since: node.surplus,
             })
             .collect();
         let rule = QuorumRule::Byzantine;
@@ -303,7 +303,7 @@ impl World {
             hung_since: None,
             label: NodeId::numbered(*number),
             node_number: *number,
-            origin: node.origin,
+            created_by: node.origin,
             is_running: runs(node),
             is_leader: false,
             has_or_gets_seat: self.in_a_set(*number),
@@ -329,10 +329,10 @@ impl World {
             pending_change: self.pending.as_ref().map(|_| PendingEpochChange {
                 epoch: Epoch(1),
                 members: Vec::new(),
-                replaceable_at: Now::MAX,
+                may_be_superseded_at: Now::MAX,
             }),
-            proposal_follow_up: None,
-            cordon: None,
+            governance_proposal_follow_up: None,
+            zone_cordon: None,
             restarting_instance: None,
             archive_nodes: BTreeSet::new(),
             recovery: None,

@@ -260,7 +260,7 @@ impl Replica {
                 epoch,
                 height,
                 round,
-                block: hash,
+                block_hash: hash,
                 signatures,
             },
         )?;

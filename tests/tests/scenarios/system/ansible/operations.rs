@@ -165,8 +165,13 @@ impl<'a> Operations<'a> {
     /// Waits until the archive has a block, and returns the archive's height.
     async fn wait_for_archive(&self, block: u64) -> anyhow::Result<u64> {
         eventually("the archive", async || {
-            let archive = self.site.status().await?.archive.context("no archive")?;
-            let height = archive.height.context("it is empty")?.0;
+            let archive = self
+                .site
+                .status()
+                .await?
+                .backup_archive
+                .context("no archive")?;
+            let height = archive.newest_restorable_height.context("it is empty")?.0;
             ensure!(height >= block, "at {height} of {block}");
             Ok(height)
         })

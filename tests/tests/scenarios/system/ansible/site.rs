@@ -277,7 +277,7 @@ impl<'a> Site<'a> {
 
     /// Returns the URL of the active registry replica.
     pub(super) async fn registry(&self) -> anyhow::Result<String> {
-        let mut replicas = self.status().await?.replicas.into_iter();
+        let mut replicas = self.status().await?.registry_replicas.into_iter();
         let active = replicas.find(|replica| replica.active);
         let url = active.context("no active replica")?.url;
         Ok(url.trim_end_matches('/').to_owned())
@@ -293,7 +293,11 @@ impl<'a> Site<'a> {
             record["genesis_hash"] == genesis,
             "{genesis} runs, not {record}"
         );
-        ensure!(status.replicas.len() == 3, "{:?}", status.replicas);
+        ensure!(
+            status.registry_replicas.len() == 3,
+            "{:?}",
+            status.registry_replicas
+        );
         let healthy = status.nodes.values().filter(|node| node.is_healthy);
         let mut zones: Vec<_> = healthy
             .filter_map(|node| Some(node.zone.as_ref()?.as_str()))

@@ -105,9 +105,12 @@ impl Shell {
             COMMAND,
             async || {
                 let status = self.status().await?;
-                let end = status.archive.as_ref().and_then(|archive| archive.height);
+                let end = status
+                    .backup_archive
+                    .as_ref()
+                    .and_then(|archive| archive.newest_restorable_height);
                 let end = end.map(|end| end.0).filter(|end| *end >= height);
-                end.with_context(|| format!("{:?}, {:?}", status.archive, status.warnings))
+                end.with_context(|| format!("{:?}, {:?}", status.backup_archive, status.warnings))
             },
         )
         .await
@@ -124,8 +127,8 @@ impl Shell {
                 status.warnings
             );
             Ok(status
-                .archive
-                .and_then(|archive| archive.height)
+                .backup_archive
+                .and_then(|archive| archive.newest_restorable_height)
                 .map(|height| height.0))
         })
         .await
@@ -137,9 +140,9 @@ impl Shell {
             &format!("the scrub of block {height}"),
             COMMAND,
             async || {
-                let archive = self.status().await?.archive.context("no archive")?;
+                let archive = self.status().await?.backup_archive.context("no archive")?;
                 let is_verified = archive
-                    .verified
+                    .last_verified_block
                     .as_ref()
                     .is_some_and(|block| block.height.0 >= height);
                 ensure!(is_verified && archive.failure.is_none(), "{archive:?}");

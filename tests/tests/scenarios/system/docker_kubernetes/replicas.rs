@@ -146,7 +146,7 @@ async fn change_the_image(cluster: &KubernetesCluster) -> anyhow::Result<()> {
 
 async fn lose_the_active_replica(cluster: &KubernetesCluster) -> anyhow::Result<()> {
     hosts_are_zones(cluster).await?;
-    let replicas = cluster.status().await?.replicas;
+    let replicas = cluster.status().await?.registry_replicas;
     let active = replicas.iter().find(|replica| replica.active);
     let url = &active.context("no replica is active")?.url;
     let mut pods = cluster.pods().await?.into_iter();

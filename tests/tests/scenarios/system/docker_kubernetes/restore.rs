@@ -149,7 +149,9 @@ async fn delete(cluster: &KubernetesCluster, kinds: &str, selector: &str) -> any
 async fn archived(cluster: &KubernetesCluster, height: u64) -> anyhow::Result<()> {
     wait::until_polling("the block in the backup", AGAIN, POLL, async || {
         let status = cluster.status().await?;
-        let newest = status.archive.and_then(|archive| archive.height);
+        let newest = status
+            .backup_archive
+            .and_then(|archive| archive.newest_restorable_height);
         ensure!(
             newest.is_some_and(|newest| newest.0 >= height),
             "{newest:?} of {height}: {:?}",

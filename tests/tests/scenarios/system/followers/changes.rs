@@ -1,7 +1,7 @@
 //! Followers of a chain that has changed its EVM fork and its whole validator set since its genesis.
 
 use anyhow::ensure;
-use axolotl_common::registry_api::PlanResponse;
+use axolotl_common::registry_api::AcceptedChangeResponse;
 use axolotl_tests::{
     Cluster, Timers, checks,
     cluster::START,
@@ -53,7 +53,7 @@ async fn followers_cross_a_fork_and_the_replacement_of_every_validator() -> anyh
 
     let height = gateway.block_number().await? + NOTICE;
     let fork = json!({ "fork": "osaka", "height": height });
-    let answer: PlanResponse = cluster.post("/forks", &fork).await?;
+    let answer: AcceptedChangeResponse = cluster.post("/forks", &fork).await?;
     ensure!(answer.code == "epoch_signed", "{answer:?}");
     checks::reach(&gateway, height).await?;
     replace_validators(&mut cluster).await?;

@@ -159,7 +159,7 @@ impl Consortium {
         self.run(&propose).await?;
         let status: StatusResponse = self.cluster.get("/status").await?;
         let params = status.params.context("no parameters")?;
-        let record = params.pending.context("no proposal")?.record_hash;
+        let record = params.pending_record.context("no proposal")?.record_hash;
         for owner in 1..OWNERS {
             let node = self.client(owner)?;
             let approve = format!(

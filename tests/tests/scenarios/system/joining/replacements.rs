@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use axolotl_common::registry_api::{MembershipResponse, PlanResponse, StatusResponse};
+use axolotl_common::registry_api::{AcceptedChangeResponse, MembershipResponse, StatusResponse};
 use axolotl_service::{control_socket, http_client};
 use axolotl_tests::{cluster::CALL, loss, lost_registry};
 
@@ -33,7 +33,7 @@ async fn drain(data: &Path) -> anyhow::Result<()> {
     let answer = http.build()?.post("http://localhost/drain").send().await?;
     let (status, text) = (answer.status(), answer.text().await?);
     ensure!(status.is_success(), "{status}: {text}");
-    let decided: PlanResponse = serde_json::from_str(&text)?;
+    let decided: AcceptedChangeResponse = serde_json::from_str(&text)?;
     println!("{}", decided.message);
     Ok(())
 }

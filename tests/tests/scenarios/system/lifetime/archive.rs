@@ -46,9 +46,9 @@ pub(super) async fn caught_up(site: &Site) -> anyhow::Result<u64> {
     eventually(&format!("block {height} in the archive"), async || {
         let status = site.status().await?;
         let end = status
-            .archive
+            .backup_archive
             .as_ref()
-            .and_then(|archive| archive.height)
+            .and_then(|archive| archive.newest_restorable_height)
             .map_or(0, |end| end.0);
         ensure!(
             end >= height && !warns(&status, "backup_lagging"),
@@ -65,9 +65,9 @@ pub(super) async fn caught_up(site: &Site) -> anyhow::Result<u64> {
 /// Verifies the archive: no timeline has a gap, and the latest reaches the height that the status shows.
 pub(super) async fn verify(site: &Site) -> anyhow::Result<()> {
     let shown = eventually("an archived block", async || {
-        let archive = site.status().await?.archive;
+        let archive = site.status().await?.backup_archive;
         archive
-            .and_then(|archive| archive.height)
+            .and_then(|archive| archive.newest_restorable_height)
             .context("there is none")
     })
     .await?;
@@ -90,8 +90,8 @@ pub(super) async fn verify(site: &Site) -> anyhow::Result<()> {
 pub(super) async fn lose_site(site: &mut Site, height: Option<u64>) -> anyhow::Result<()> {
     let before = site.status().await?;
     let archived = before
-        .archive
-        .and_then(|archive| archive.height)
+        .backup_archive
+        .and_then(|archive| archive.newest_restorable_height)
         .context("nothing is archived")?;
     let registry = site.units[site.registry()].name.clone();
     let gateway = site.units[site.all(Kind::Gateway)[0]].url.clone();

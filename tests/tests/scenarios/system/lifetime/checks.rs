@@ -84,9 +84,9 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
         status.nodes.keys()
     );
     ensure!(
-        status.replicas.len() == site.all(Kind::Etcd).len(),
+        status.registry_replicas.len() == site.all(Kind::Etcd).len(),
         "{:?}",
-        status.replicas
+        status.registry_replicas
     );
     ensure!(!warns(status, "store_degraded"), "{:?}", status.warnings);
     Ok(())
@@ -124,9 +124,9 @@ pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
     let status = settled(&site).await?;
     ensure!(
-        status.origin.height().0 == site.deployment.origin,
+        status.genesis_height.height().0 == site.deployment.origin,
         "the origin is {}",
-        status.origin
+        status.genesis_height
     );
     let gateway = &site.units[site.all(Kind::Gateway)[0]].url;
     for url in status

@@ -30,7 +30,7 @@ fn consortium(spares: usize) -> Deployment {
 async fn newest(site: &Site) -> anyhow::Result<GovernanceProposalStatus> {
     site.status()
         .await?
-        .proposals
+        .governance_proposals
         .into_iter()
         .next()
         .context("no proposal")
@@ -156,14 +156,14 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
         eventually("the withdrawal", || site.operate("owners withdraw")).await?;
         let after = site
             .until("its record", |status| {
-                status.proposals[0].state == GovernanceProposalState::Withdrawn
+                status.governance_proposals[0].state == GovernanceProposalState::Withdrawn
             })
             .await?;
         site.shell
             .refused(
                 &format!(
                     "{REMOTE} owner approve {} --key org3.key",
-                    after.proposals[0].record_hash
+                    after.governance_proposals[0].record_hash
                 ),
                 "record",
             )

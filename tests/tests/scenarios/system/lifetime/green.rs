@@ -56,12 +56,12 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
         .zones
         .iter()
         .flat_map(|all| &all.zones)
-        .map(|zone| (zone.loss, &zone.validators));
+        .map(|zone| (zone.effect_of_loss, &zone.validators));
     for (loss, lost) in status
-        .readiness
+        .healing_readiness
         .loss_forecasts
         .iter()
-        .map(|one| (one.loss, &one.assumed_lost_nodes))
+        .map(|one| (one.effect_of_loss, &one.assumed_lost_nodes))
         .chain(zones)
     {
         let left = voting.iter().filter(|node| !lost.contains(node)).count();

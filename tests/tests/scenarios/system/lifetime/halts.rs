@@ -33,8 +33,8 @@ pub(super) async fn follow_advice(
             }
             let status = site.status().await?;
             let advice = status
-                .readiness
-                .halted
+                .healing_readiness
+                .chain_halt
                 .and_then(|halt| halt.advice)
                 .context("no halt is reported")?;
             let waits = status

@@ -20,12 +20,12 @@ use super::{
 
 /// Returns the losses of validators that the status speaks of. Earlier releases list none, but imply that one is tolerated.
 pub(super) fn node_losses(status: &StatusResponse) -> Vec<NodeLossForecast> {
-    if !status.readiness.loss_forecasts.is_empty() {
-        return status.readiness.loss_forecasts.clone();
+    if !status.healing_readiness.loss_forecasts.is_empty() {
+        return status.healing_readiness.loss_forecasts.clone();
     }
     let single = validators(status).into_iter().map(|node| NodeLossForecast {
         assumed_lost_nodes: vec![node.id.clone()],
-        loss: ZoneLossEffect::Replacement,
+        effect_of_loss: ZoneLossEffect::Replacement,
         operator_needed_reasons: Vec::new(),
     });
     single.collect()
@@ -65,7 +65,7 @@ pub(super) async fn lose_machine(
     if let Some(zone) = zones.find(|zone| there.contains(&zone.validators[0])) {
         let forecast = NodeLossForecast {
             assumed_lost_nodes: there,
-            loss: zone.loss,
+            effect_of_loss: zone.effect_of_loss,
             operator_needed_reasons: zone.operator_needed_reasons.clone(),
         };
         verify(site, &before, &forecast).await?;
@@ -129,7 +129,7 @@ async fn verify(
                 have_failed(status, &forecast.assumed_lost_nodes)
             })
             .await?;
-        if forecast.loss == ZoneLossEffect::Stop {
+        if forecast.effect_of_loss == ZoneLossEffect::Stop {
             return verify_halt(site).await;
         }
         site.client.progresses().await?;
@@ -138,18 +138,18 @@ async fn verify(
             .iter()
             .any(|why| why.code == "seats_unfilled");
         // Earlier releases give no reasons.
-        let is_promised = !before.readiness.loss_forecasts.is_empty()
+        let is_promised = !before.healing_readiness.loss_forecasts.is_empty()
             || site.deployment.managed
             || (after.spares.ready_count > 0 && !site.deployment.owners);
         if is_unfilled {
             site.until("healing to be blocked", |status| {
-                !status.readiness.healing_blocked_by.is_empty()
+                !status.healing_readiness.healing_blocked_by.is_empty()
             })
             .await?;
             site.shell
                 .refused(&site.check_command(), "healing is blocked")
                 .await?;
-        } else if is_promised && forecast.loss == ZoneLossEffect::Replacement {
+        } else if is_promised && forecast.effect_of_loss == ZoneLossEffect::Replacement {
             site.until("the replacement", |status| {
                 status.nodes.values().filter(|node| node.voting).count() == VALIDATORS
             })
@@ -161,7 +161,7 @@ async fn verify(
         let has_recovered = records
             .any(|record| record.number > before.epoch && record.kind == RecordKind::Recovery);
         ensure!(
-            has_recovered == (forecast.loss == ZoneLossEffect::Recovery),
+            has_recovered == (forecast.effect_of_loss == ZoneLossEffect::Recovery),
             "recovered: {has_recovered}"
         );
         Ok(())
@@ -239,7 +239,7 @@ pub(super) async fn rebuild_node(site: &mut Site, unit: usize) -> anyhow::Result
         })
         .await?;
     ensure!(
-        !status.nodes[&label.parse::<NodeId>()?].approved,
+        !status.nodes[&label.parse::<NodeId>()?].is_approved_for_seat,
         "a label conferred a right"
     );
     site.shell

@@ -112,7 +112,7 @@ async fn a_seat_returns_after_a_reboot_and_alerts_outlive_the_registry() -> anyh
     outages::lose_machine(&mut site, 4, true).await?;
     let zones = site.status().await?.zones.context("no zones")?.zones;
     ensure!(
-        (zones[0].validators.len(), zones[0].loss) == (2, ZoneLossEffect::Stop),
+        (zones[0].validators.len(), zones[0].effect_of_loss) == (2, ZoneLossEffect::Stop),
         "{zones:?}"
     );
     site.alerted(&["zone_at_risk"]).await?;

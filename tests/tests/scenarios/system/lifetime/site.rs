@@ -232,10 +232,14 @@ impl Site {
     pub(super) async fn active_registry(&self) -> anyhow::Result<usize> {
         let status = self
             .until("a status", |status| {
-                status.replicas.is_empty() != self.deployment.etcd
+                status.registry_replicas.is_empty() != self.deployment.etcd
             })
             .await?;
-        let Some(active) = status.replicas.iter().find(|replica| replica.active) else {
+        let Some(active) = status
+            .registry_replicas
+            .iter()
+            .find(|replica| replica.active)
+        else {
             return Ok(self.registry());
         };
         let is_there =

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
-use axolotl_common::registry_api::{CheckLevel, StatusResponse};
+use axolotl_common::registry_api::{StatusCheckStrictness, StatusResponse};
 use axolotl_tests::{
     Cluster, FilledChain, Options, cluster::START, filled::client_of, ports::free_port, processes,
     wait,
@@ -50,11 +50,11 @@ async fn all_refused(server: &JsonRpc, calls: &[(&'static str, Value)]) -> anyho
 async fn check_fails(cluster: &Cluster) -> anyhow::Result<()> {
     wait::until("the check to fail", START, async || {
         let status: StatusResponse = cluster.get("/status").await?;
-        let mut conditions = status.conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter().flatten();
         let fails = conditions.any(|condition| {
-            condition.code == "history_missing" && condition.fails(CheckLevel::Check)
+            condition.code == "history_missing" && condition.fails(StatusCheckStrictness::Check)
         });
-        ensure!(fails, "{:?}", status.conditions);
+        ensure!(fails, "{:?}", status.health_conditions);
         Ok(())
     })
     .await?;

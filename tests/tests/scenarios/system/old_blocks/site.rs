@@ -6,7 +6,9 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc, registry::url_of};
 use axolotl_common::{
     Height,
-    registry_api::{CheckLevel, HealthCondition, NodeStatus, RuntimeInfo, StatusResponse},
+    registry_api::{
+        HealthCondition, NodeStatus, RuntimeInfo, StatusCheckStrictness, StatusResponse,
+    },
 };
 use axolotl_tests::{
     Cluster, DockerCluster, Options, binaries,
@@ -118,8 +120,11 @@ impl Site {
     }
 
     /// Returns the conditions that fail a check.
-    pub(super) async fn failed(&self, level: CheckLevel) -> anyhow::Result<Vec<HealthCondition>> {
-        let conditions = self.status().await?.conditions.into_iter().flatten();
+    pub(super) async fn failed(
+        &self,
+        level: StatusCheckStrictness,
+    ) -> anyhow::Result<Vec<HealthCondition>> {
+        let conditions = self.status().await?.health_conditions.into_iter().flatten();
         Ok(conditions
             .filter(|condition| condition.fails(level))
             .collect())

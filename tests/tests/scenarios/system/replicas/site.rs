@@ -157,7 +157,9 @@ impl Site {
                 jq -e .saw_write axolotl/registry-data/store_witness.json";
             self.machines.until(machine, watching, HEALED).await?;
         }
-        let status = self.await_status(1, "three replicas", |status| status.replicas.len() == 3);
+        let status = self.await_status(1, "three replicas", |status| {
+            status.registry_replicas.len() == 3
+        });
         active(&status.await?).context("no active replica")
     }
 
@@ -173,7 +175,9 @@ impl Site {
     /// Waits until a machine's replica shows four healthy nodes.
     pub(super) async fn await_healthy(&self, machine: u8) -> anyhow::Result<StatusResponse> {
         let is_healthy = |status: &StatusResponse| {
-            status.healthy_nodes == 4 && status.consensus_possible && status.replicas.len() > 1
+            status.healthy_nodes == 4
+                && status.consensus_possible
+                && status.registry_replicas.len() > 1
         };
         self.await_status(machine, "healthy nodes", is_healthy)
             .await
@@ -216,7 +220,10 @@ impl Site {
 
 /// Returns the machine of the active replica.
 fn active(status: &StatusResponse) -> Option<u8> {
-    let active = status.replicas.iter().find(|replica| replica.active)?;
+    let active = status
+        .registry_replicas
+        .iter()
+        .find(|replica| replica.active)?;
     let is_at = |machine: &u8| active.url.contains(&format!("10.0.0.{machine}:"));
     REPLICAS.into_iter().find(is_at)
 }

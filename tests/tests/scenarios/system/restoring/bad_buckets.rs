@@ -180,7 +180,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     let newer = OldHistory::write(&gateway, &Account::dev(4), 5).await?;
     let last = shell.archived(newer.last).await?;
     wait::until("the status to vouch for all", COMMAND, async || {
-        let archive = shell.status().await?.archive.context("no archive")?;
+        let archive = shell.status().await?.backup_archive.context("no archive")?;
         ensure!(archive.oldest_block == Some(Height(1)), "{archive:?}");
         Ok(())
     })

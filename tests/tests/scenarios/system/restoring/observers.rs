@@ -23,7 +23,7 @@ async fn leave_observer_ahead(shell: &Shell) -> anyhow::Result<(NodeStatus, Vec<
             .find(|node| node.role == Role::Observer)
             .context("no observer")?;
         ensure!(
-            node.is_healthy && node.height.0 > 0 && node.catching_up.is_none(),
+            node.is_healthy && node.height.0 > 0 && node.catch_up_progress.is_none(),
             "{node:?}"
         );
         Ok(node)

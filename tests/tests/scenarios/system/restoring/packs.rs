@@ -50,7 +50,7 @@ pub(super) async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
                 "block {height} has none"
             );
         }
-        let archive = shell.status().await?.archive.context("no archive")?;
+        let archive = shell.status().await?.backup_archive.context("no archive")?;
         ensure!(
             archive.oldest_block.is_some_and(|oldest| oldest.0 == 1),
             "{archive:?}"
@@ -188,9 +188,9 @@ async fn a_pack_that_is_gone_fails_every_check_until_it_returns_or_is_given_up()
     ensure!(!is_green, "the restore has accepted the loss by itself");
     shell.backup_fails("are lost").await?;
     shell.archived(heights[3]).await?;
-    let archive = shell.status().await?.archive.context("no archive")?;
-    let is_honest =
-        archive.verified.is_none() && archive.oldest_block.is_some_and(|oldest| oldest.0 > 1);
+    let archive = shell.status().await?.backup_archive.context("no archive")?;
+    let is_honest = archive.last_verified_block.is_none()
+        && archive.oldest_block.is_some_and(|oldest| oldest.0 > 1);
     ensure!(is_honest, "{archive:?}");
 
     shell

@@ -255,7 +255,7 @@ async fn restores_of_one_backup_never_share_a_number_in_the_archive() -> anyhow:
     let failure = shell
         .status()
         .await?
-        .archive
+        .backup_archive
         .and_then(|archive| archive.failure);
     let failure = failure.context("no failure")?;
     let advice = failure

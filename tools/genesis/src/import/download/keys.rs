@@ -165,10 +165,10 @@ impl Keys {
             let page: Vec<PastEpochChange> =
                 node.get("axolotl_getEpochRecords", &json!([after]))?;
             for past in &page {
-                if let RecordKind::Params(change) = &past.signed.record.kind
+                if let RecordKind::Params(change) = &past.signed_record.record.kind
                     && let Some(roles) = change
                         .request()
-                        .and_then(|request| request.values.administrator_changes())
+                        .and_then(|request| request.new_values.administrator_changes())
                 {
                     let slots = roles
                         .grant

@@ -64,8 +64,8 @@ fn manifest(
             height: Height(height),
             state_root: Hash([0; 32]),
             state_only: false,
-            source: NodeId::numbered(1),
-            bytes: 0,
+            source_node: NodeId::numbered(1),
+            size_bytes: 0,
         },
         oldest_block: Height(oldest),
         timelines,
@@ -87,14 +87,14 @@ fn next_backup(rng: &mut ChaCha8Rng, step: u64, backups: &[Backup]) -> Backup {
     let mut deciders = parent.map_or(vec![Epoch(0)], |one| one.deciders.clone());
     if is_restored && parent.is_some() {
         timelines.0.push(Timeline {
-            epoch: Epoch(step),
+            first_epoch: Epoch(step),
             first_record_hash: Hash::sha256(&step.to_be_bytes()),
             first_height: Height(deciders.len() as u64),
             adopted_block_hash: None,
         });
     }
     let length = deciders.len() + rng.random_range(1..6);
-    deciders.resize(length, timelines.current().epoch);
+    deciders.resize(length, timelines.current().first_epoch);
 
     let height = length as u64 - 1;
     let oldest = if rng.random_bool(0.3) {

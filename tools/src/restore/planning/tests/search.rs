@@ -78,7 +78,7 @@ impl ChainCopy {
     }
 
     fn timeline(&self) -> Epoch {
-        self.timelines.current().epoch
+        self.timelines.current().first_epoch
     }
 
     fn hash(&self) -> Hash {
@@ -118,20 +118,20 @@ impl ChainCopy {
                 volume_id: validator.volume_id,
                 public_key: validator.public_key,
             },
-            holdings: HeldBlocks {
+            held_blocks: HeldBlocks {
                 oldest_block: Height(self.oldest),
-                position,
+                chain_end: position,
             },
-            origin: Origin::ZERO,
+            genesis_height: Origin::ZERO,
             is_running: false,
-            has_votes: true,
-            log: None,
+            considers_itself_fit_to_vote: true,
+            consensus_log: None,
             offline_keys: None,
             appointment: None,
         };
         SurvivingDisk {
             label_or_path: name,
-            is_in_site,
+            belongs_to_restored_site: is_in_site,
             flaw: None,
             state,
         }
@@ -175,7 +175,7 @@ impl World {
         }
         RestoreSurvey {
             disks,
-            superseded_disks: superseded,
+            disks_from_earlier_restores: superseded,
             ..RestoreSurvey::default()
         }
     }
@@ -277,7 +277,7 @@ impl World {
         let base = latest.timelines.current().first_height.0.saturating_sub(1);
         let needs_consent = planned.as_ref().map_or_else(
             |error| error.to_string().contains("already restarted"),
-            |(plan, _)| plan.earlier_restart.is_some(),
+            |(plan, _)| plan.restart_to_finish.is_some(),
         );
         if needs_consent {
             // The planner took the command for a rerun of the latest restart. Without --height it
@@ -342,7 +342,7 @@ impl World {
 
         let mut timelines = base.timelines.clone();
         timelines.0.push(Timeline {
-            epoch,
+            first_epoch: epoch,
             first_record_hash: Hash::sha256(&epoch.0.to_be_bytes()),
             first_height: plan.last_kept_block.height.next(),
             adopted_block_hash: None,

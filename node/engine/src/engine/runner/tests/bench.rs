@@ -21,7 +21,7 @@ use axolotl_common::{
     registry_api::{Directive, RecoveryAnswer},
 };
 use axolotl_consensus::{
-    AmnesiaAnswer, Input, Message,
+    AmnesiaCheckAnswer, Input, Message,
     agent::DirectiveAnswer,
     message::{Payload, SignedVote, Vote},
 };
@@ -68,7 +68,7 @@ pub(super) fn other_start() -> RegistryStart {
 
 pub(super) fn ballot(attempt: u64) -> Ballot {
     Ballot {
-        start: start(),
+        registry_start: start(),
         attempt,
     }
 }
@@ -213,14 +213,17 @@ impl Bench {
             key: key.clone(),
             chain,
             txpool,
-            log,
+            consensus_log: log,
             previous_run: previous.clone(),
             volume: data.volume_id(),
             network,
             incarnation: data.incarnation(),
-            status_facts: Arc::clone(&book),
+            peer_status_data: Arc::clone(&book),
             data_dir: data,
-            mandate: tokio::sync::watch::channel(axolotl_common::AuthorityMandate::default()).1,
+            last_obeyed_authority: tokio::sync::watch::channel(
+                axolotl_common::LastObeyedAuthority::default(),
+            )
+            .1,
             metrics: Default::default(),
         };
         let (runner, status) = EngineRunner::new(parts, jobs).unwrap();
@@ -328,15 +331,15 @@ impl Bench {
     pub(super) async fn obeyed(&mut self, order: Directive) -> RecoveryAnswer {
         let answer = self.answer(order).await;
         answer.outcome.unwrap();
-        *answer.recovery.unwrap()
+        *answer.recovery_answer.unwrap()
     }
 
     /// Executes a directive that is refused, and returns the code of the refusal.
     pub(super) async fn refused(&mut self, order: Directive) -> &'static str {
         let answer = self.answer(order).await;
-        let said = answer.recovery.unwrap();
-        assert!(said.statement.is_none() && said.seal_preview.is_none());
-        assert!(said.acknowledgement.is_none());
+        let said = answer.recovery_answer.unwrap();
+        assert!(said.seal_statement.is_none() && said.seal_preview.is_none());
+        assert!(said.draft_acknowledgement.is_none());
         answer.outcome.unwrap_err().code()
     }
 
@@ -359,13 +362,13 @@ impl Bench {
             height: self.runner.validator.driver().height().unwrap(),
             round: Round(0),
             kind,
-            block,
+            block_hash: block,
             validator: key.public(),
         };
         let signature = key.sign(&vote.sign_bytes(&self.runner.chain.spec().chain));
         let payload = Payload::Vote(SignedVote { vote, signature });
         self.input(Input::Message(Message {
-            copy_number: 0,
+            gossip_dedup_nonce: 0,
             payload,
         }))
         .await;
@@ -382,7 +385,7 @@ impl Bench {
         self.input(Input::HasWork(true)).await;
         let prevoted = |bench: &Self| {
             let vote = bench.runner.validator.driver().highest_vote_of(&me);
-            vote.and_then(|signed| signed.vote.block)
+            vote.and_then(|signed| signed.vote.block_hash)
         };
         wait("its own prevote", self, |bench| prevoted(bench).is_some()).await;
         let block = prevoted(self).unwrap();
@@ -390,7 +393,11 @@ impl Bench {
             self.vote(&key(peer), VoteKind::Prevote, Some(block)).await;
         }
         assert_eq!(
-            self.runner.validator.driver().lock().map(|lock| lock.block),
+            self.runner
+                .validator
+                .driver()
+                .lock()
+                .map(|lock| lock.block_hash),
             Some(block)
         );
         block
@@ -418,10 +425,10 @@ impl Bench {
             volume: VolumeId([seed; 16]),
             sealed_epoch: Epoch(0),
             ballot,
-            head: Height(0),
+            head_height: Height(0),
             head_hash: Hash(chain.spec().genesis_hash_block().0),
-            certificate: None,
-            governing_epoch: Epoch(0),
+            head_certificate: None,
+            epoch_of_next_block: Epoch(0),
             lock: None,
             last_vote: self
                 .runner
@@ -469,7 +476,7 @@ impl Bench {
                 ballot,
                 seal_statements: statements.to_vec(),
                 base_block_hash: base,
-                is_base_adopted: adopted.is_some(),
+                finalizes_locked_base_block: adopted.is_some(),
             })),
             ownership: None,
         }
@@ -488,7 +495,7 @@ impl Bench {
         let acknowledged = keys
             .iter()
             .map(|key| DraftAcknowledgement::new(chain, ballot, &hash, key));
-        signed.acknowledgements = acknowledged.collect();
+        signed.draft_acknowledgements = acknowledged.collect();
         signed
     }
 
@@ -538,7 +545,7 @@ pub(super) async fn wait(what: &str, bench: &mut Bench, condition: impl Fn(&Benc
 
 /// Returns a fit peer's answer to the amnesia check.
 pub(super) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
-    Input::HighestVoteSeen(AmnesiaAnswer {
+    Input::HighestVoteSeen(AmnesiaCheckAnswer {
         from,
         highest_vote: vote,
         head_height: Height(0),

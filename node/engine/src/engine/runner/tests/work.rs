@@ -17,7 +17,7 @@ async fn a_transaction_priced_below_the_base_fee_still_makes_the_node_want_a_blo
     let mut bench = Bench::with_base_fee(50_000_000_000).await;
     let runner = &mut bench.runner;
     runner.update_pending_work().await.unwrap();
-    assert!(!runner.has_pending_work);
+    assert!(!runner.has_content_for_block);
 
     let cheap = Call {
         fee_cap: 2 * GWEI,
@@ -33,5 +33,5 @@ async fn a_transaction_priced_below_the_base_fee_still_makes_the_node_want_a_blo
     let is_woken = timeout(Duration::ZERO, changed.notified()).await.is_ok();
     assert!(is_woken && runner.txpool.work(base_fee_above(&runner.chain)) == PoolWork::None);
     runner.update_pending_work().await.unwrap();
-    assert!(runner.has_pending_work);
+    assert!(runner.has_content_for_block);
 }

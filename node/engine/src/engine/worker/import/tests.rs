@@ -4,9 +4,10 @@ use std::path::Path;
 
 use alloy_primitives::Bytes as AlloyBytes;
 use axolotl_chain::{
-    Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions, serve_snapshot,
+    Chain, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncEpochWalk, StorageOptions,
+    serve_snapshot,
 };
-use axolotl_common::{Epoch, FinalityProof, Hash, Height, KeyPair, recovery::StatedLock};
+use axolotl_common::{Epoch, FinalityProof, Hash, Height, KeyPair, recovery::SealStatementLock};
 use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,7 +48,7 @@ fn eventful(dir: &Path) -> Chain {
 }
 
 /// A block above the head, and a lock of members 1, 5 and 3 on it.
-fn locked(chain: &Chain) -> (AlloyBytes, StatedLock) {
+fn locked(chain: &Chain) -> (AlloyBytes, SealStatementLock) {
     let height = chain.head().header.number + 1;
     let block = built(chain, block_txs(height), Vec::new());
     let mut lock = lock_on(chain, Hash(block.hash.0), None);
@@ -57,7 +58,7 @@ fn locked(chain: &Chain) -> (AlloyBytes, StatedLock) {
         lock.proof_of_lock.height,
         lock.proof_of_lock.round,
         axolotl_common::VoteKind::Prevote,
-        Some(lock.proof_of_lock.block),
+        Some(lock.proof_of_lock.block_hash),
     );
     lock.proof_of_lock.signatures = [1, 5, 3]
         .map(|seed| (key(seed).public(), key(seed).sign(&vote)))
@@ -169,7 +170,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
         panic!("another answer");
     };
     let (head, receipts) = (RawBlock::from(head), peer.raw_receipts(Height(20)).unwrap());
-    let walk = EpochWalk::new(worker.chain.clone());
+    let walk = StateSyncEpochWalk::new(worker.chain.clone());
     let mut copy = walk.start_download(&head, receipts.as_ref()).unwrap();
     while let Some(part) = copy.next_request() {
         let asked = SnapshotRequest::Part {
@@ -202,7 +203,7 @@ fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_ho
         (
             "too few acknowledgements",
             4,
-            |b| b.records[0].acknowledgements.truncate(2),
+            |b| b.records[0].draft_acknowledgements.truncate(2),
             3,
         ),
         (

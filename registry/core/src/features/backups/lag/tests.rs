@@ -1,24 +1,24 @@
-use axolotl_common::registry_api::{ArchivedBlock, KnownArchive};
+use axolotl_common::registry_api::{ArchivedBlock, BackupArchiveIdentity};
 
 use super::*;
 
 const MAX_LAG: Duration = Duration::from_secs(30);
 const HEAD: Height = Height(9);
 
-fn at(second: u64) -> Moment {
-    Moment {
+fn at(second: u64) -> ClockReadings {
+    ClockReadings {
         now: Now::from_secs(second),
         wall_ms: second * 1_000,
     }
 }
 
-fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiveProgress {
+fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiverReport {
     let height = Height(height);
-    ArchiveProgress {
-        archived: Some(ArchivedBlock {
+    ArchiverReport {
+        newest_restorable_block: Some(ArchivedBlock {
             height,
             timestamp,
-            was_chain_head: at_head,
+            was_head_of_source_node: at_head,
         }),
         ..Default::default()
     }
@@ -32,7 +32,7 @@ fn lag_is_the_time_since_the_archive_was_last_complete() {
     for (case, second, report, lag) in [
         ("the start", 100, None, 0),
         ("no report", 131, None, 31),
-        ("the first base", 140, Some(ArchiveProgress::default()), 40),
+        ("the first base", 140, Some(ArchiverReport::default()), 40),
         ("an old block", 150, Some(block(2, 50, false)), 100),
         ("catching up", 160, Some(block(5, 130, false)), 30),
         ("a stale source", 170, Some(block(5, 130, true)), 40),
@@ -62,7 +62,7 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
         (33, Some("full"), false),
     ] {
         let cause = cause.map(str::to_owned);
-        let report = ArchiveProgress {
+        let report = ArchiverReport {
             archive_end: None,
             failure: cause.clone(),
             ..block(9, 0, true)
@@ -79,14 +79,14 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
 
 #[test]
 fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
-    let failed = |lost_from: Option<u64>| ArchiveProgress {
+    let failed = |lost_from: Option<u64>| ArchiverReport {
         failure: Some("cause".to_owned()),
         first_unrestorable_block: lost_from.map(Height),
         ..Default::default()
     };
     let mut archive = ArchiveLag::default();
     for (case, report, height, warns) in [
-        ("the first base", ArchiveProgress::default(), None, false),
+        ("the first base", ArchiverReport::default(), None, false),
         ("it has never worked", failed(None), None, true),
         ("it works", block(9, 0, true), Some(9), false),
         ("a short outage", failed(None), Some(9), false),
@@ -96,7 +96,7 @@ fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
     ] {
         archive.report(at(0), HEAD, report);
         assert_eq!(
-            archive.shown(at(0).now).unwrap().height,
+            archive.shown(at(0).now).unwrap().newest_restorable_height,
             height.map(Height),
             "{case}"
         );
@@ -111,8 +111,8 @@ fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
 #[test]
 fn a_disowned_timeline_warns_until_that_archive_reports_no_mark() {
     let timeline = Epoch(512);
-    let about = |place: u8, disowned_timeline: Option<Epoch>| ArchiveProgress {
-        archive: Some(KnownArchive {
+    let about = |place: u8, disowned_timeline: Option<Epoch>| ArchiverReport {
+        archive_identity: Some(BackupArchiveIdentity {
             location_hash: Hash([place; 32]),
             encryption_key_fingerprint: Hash([0; 32]),
             is_archiver_supervised: false,
@@ -125,7 +125,7 @@ fn a_disowned_timeline_warns_until_that_archive_reports_no_mark() {
     for (case, report, warns) in [
         ("no mark", about(1, None), false),
         ("marked", about(1, Some(timeline)), true),
-        ("the archiver restarts", ArchiveProgress::default(), true),
+        ("the archiver restarts", ArchiverReport::default(), true),
         ("a second archive", about(2, None), true),
         ("the mark is deleted", about(1, None), false),
     ] {

@@ -17,7 +17,10 @@ const SECOND: Now = Duration::from_secs(1);
 fn led_by_node1() -> Cluster {
     let mut state = state(4);
     manage(&mut state, 5);
-    state.kernel.conduct.set_leader(Some(NodeId::numbered(1)));
+    state
+        .kernel
+        .validator_conduct
+        .set_leader(Some(NodeId::numbered(1)));
     for i in 1..=5 {
         beat(&mut state, AT, i, 100);
     }
@@ -49,10 +52,13 @@ fn other_owners_nodes_come_after_the_operators_own_leader() {
         4,
         &ConsensusTiming::default(),
     );
-    state.kernel.conduct.set_leader(Some(NodeId::numbered(3)));
+    state
+        .kernel
+        .validator_conduct
+        .set_leader(Some(NodeId::numbered(3)));
     for i in 1..=4 {
         let mut record = NodeRecord::of_member(&member(i), i.into());
-        record.instance = None;
+        record.instance_label = None;
         if i == 3 {
             record.approval = SeatApproval::Approved;
         }

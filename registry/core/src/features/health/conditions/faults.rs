@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt};
 use axolotl_common::{
     Height, NodeId, Zone,
     registry_api::{
-        ChainHalt, CheckLevel, CodedNotice, HealthCondition, MaintenancePhase, NodeState,
-        NodeStatus, Notice, Role, SpareStatus, StatusResponse, SymptomCode, UpgradePhase,
+        ChainHalt, CodedNotice, HealthCondition, MaintenancePhase, NodeState, NodeStatus, Notice,
+        Role, SpareStatus, StatusCheckStrictness, StatusResponse, UpgradePhase, VotingFaultCode,
     },
 };
 use serde::Serialize;
@@ -123,7 +123,7 @@ impl ChainFault {
             critical("AxolotlChainHalted")
                 .with_delay_s(3)
                 .declare(&Self::Halted(ChainHalt {
-                    height: Height(25),
+                    last_block_height: Height(25),
                     seconds_without_block: 20,
                     advice: None,
                 })),
@@ -231,8 +231,8 @@ impl fmt::Display for ChainFault {
 /// Returns the faults of the chain as a whole.
 pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
     let halted = status
-        .readiness
-        .halted
+        .healing_readiness
+        .chain_halt
         .as_deref()
         .cloned()
         .map(ChainFault::Halted);
@@ -252,7 +252,7 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
         });
         // Programs for earlier releases look for this code in `failed_checks`.
         if reserved.phase == MaintenancePhase::Expired {
-            condition.first_failing_check_level = Some(CheckLevel::Check);
+            condition.fails_status_check_from = Some(StatusCheckStrictness::Check);
         }
         condition
     }));
@@ -267,7 +267,7 @@ fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
         voting: 0,
         quorum: status.quorum,
     });
-    let is_only_halted = status.readiness.halted.is_some() && margin.has_quorum();
+    let is_only_halted = status.healing_readiness.chain_halt.is_some() && margin.has_quorum();
     if !status.consensus_possible && !is_only_halted {
         let is_starting = known.is_none() || status.awaits_heartbeats();
         return vec![raise(&ChainFault::QuorumLost(margin)).quiet_if(is_starting)];
@@ -293,8 +293,9 @@ fn of_spares(status: &StatusResponse) -> Option<HealthCondition> {
         desired_count: wanted,
         ready_count: ready,
     } = status.spares;
-    let excused = planned_absences(status)
-        .filter(|node| node.approved && matches!(node.role, Role::Learner | Role::Standby));
+    let excused = planned_absences(status).filter(|node| {
+        node.is_approved_for_seat && matches!(node.role, Role::Learner | Role::Standby)
+    });
     let code = Warning::SparesMissing {
         ready,
         wanted,
@@ -349,10 +350,15 @@ pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
             NodeState::Unfit => Some(ChainFault::NodeUnfit(state)),
             _ => None,
         };
-        let of_symptom = node.symptom.as_ref().map(|symptom| match symptom.code {
-            SymptomCode::Equivocating => ChainFault::Equivocating(about(&symptom.text)),
-            SymptomCode::NotVoting => ChainFault::NotVoting(about(&symptom.text)),
-        });
+        let of_symptom = node
+            .voting_fault
+            .as_ref()
+            .map(|symptom| match symptom.code {
+                VotingFaultCode::Equivocating => {
+                    ChainFault::Equivocating(about(&symptom.description))
+                }
+                VotingFaultCode::NotVoting => ChainFault::NotVoting(about(&symptom.description)),
+            });
         found.extend(
             of_state
                 .iter()

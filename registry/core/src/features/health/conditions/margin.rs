@@ -25,7 +25,7 @@ impl QuorumMargin {
         let validators = status.nodes.values().filter(is_validator);
         let voting = validators
             .clone()
-            .filter(|node| node.is_healthy && node.symptom.is_none());
+            .filter(|node| node.is_healthy && node.voting_fault.is_none());
         Some(Self {
             validators: validators.clone().count(),
             voting: voting.count(),
@@ -47,7 +47,7 @@ impl QuorumMargin {
 /// Returns the nodes that are out of service because their zone is under maintenance.
 pub fn planned_absences(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
     status.nodes.values().filter(move |node| {
-        status.is_under_maintenance(&node.id) && (!node.is_healthy || node.symptom.is_some())
+        status.is_under_maintenance(&node.id) && (!node.is_healthy || node.voting_fault.is_some())
     })
 }
 

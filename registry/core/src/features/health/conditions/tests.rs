@@ -1,6 +1,6 @@
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{ChainHalt, CheckLevel, Role},
+    registry_api::{ChainHalt, Role, StatusCheckStrictness},
 };
 use serde_json::json;
 
@@ -24,7 +24,7 @@ fn status() -> StatusResponse {
     })).unwrap()
 }
 
-fn failed(status: &StatusResponse, check: CheckLevel) -> Vec<String> {
+fn failed(status: &StatusResponse, check: StatusCheckStrictness) -> Vec<String> {
     of(status)
         .into_iter()
         .filter(|one| one.fails(check))
@@ -44,20 +44,23 @@ fn healthy_nodes_do_not_make_up_for_missing_seats() {
     for node in status.nodes.values_mut().skip(2) {
         (node.role, node.voting) = (Role::Standby, false);
     }
-    assert!(failed(&status, CheckLevel::Check).is_empty());
-    assert_eq!(failed(&status, CheckLevel::Strict), ["seats_missing"]);
+    assert!(failed(&status, StatusCheckStrictness::Check).is_empty());
+    assert_eq!(
+        failed(&status, StatusCheckStrictness::Strict),
+        ["seats_missing"]
+    );
 }
 
 #[test]
 fn a_halt_with_healthy_validators_is_no_lost_quorum() {
     let mut status = status();
     status.consensus_possible = false;
-    status.readiness.halted = Some(Box::new(ChainHalt {
-        height: Height(9),
+    status.healing_readiness.chain_halt = Some(Box::new(ChainHalt {
+        last_block_height: Height(9),
         seconds_without_block: 20,
         advice: None,
     }));
-    assert_eq!(failed(&status, CheckLevel::Strict), ["halted"]);
+    assert_eq!(failed(&status, StatusCheckStrictness::Strict), ["halted"]);
 }
 
 #[test]
@@ -67,18 +70,21 @@ fn a_halted_upgrade_alerts() {
         json!({"release": "r", "phase": "halted", "upgraded": 1, "nodes": 4}),
     )
     .unwrap();
-    assert_eq!(failed(&status, CheckLevel::Strict), ["upgrade_halted"]);
+    assert_eq!(
+        failed(&status, StatusCheckStrictness::Strict),
+        ["upgrade_halted"]
+    );
     assert_eq!(of(&status)[0].severity, Severity::Warning);
 }
 
 #[test]
 fn one_cause_raises_one_alert() {
     let mut status = status();
-    status.readiness.healing_blocked_by = vec![(&RegistryFenceReason::CutOff).into()];
+    status.healing_readiness.healing_blocked_by = vec![(&RegistryFenceReason::CutOff).into()];
     assert_eq!(of(&status)[0].severity, Severity::Critical);
-    status.warnings = status.readiness.healing_blocked_by.clone();
+    status.warnings = status.healing_readiness.healing_blocked_by.clone();
     assert_eq!(
-        failed(&status, CheckLevel::Check),
+        failed(&status, StatusCheckStrictness::Check),
         ["cut_off", "healing_blocked"]
     );
     assert_eq!(of(&status)[1].severity, Severity::Info);

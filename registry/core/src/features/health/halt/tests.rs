@@ -33,7 +33,13 @@ fn after_a_minute(site: &mut Site<'_>) -> StatusResponse {
 }
 
 fn advice(status: &StatusResponse) -> Notice {
-    status.readiness.halted.clone().unwrap().advice.unwrap()
+    status
+        .healing_readiness
+        .chain_halt
+        .clone()
+        .unwrap()
+        .advice
+        .unwrap()
 }
 
 fn report(site: &mut Site<'_>, node: u8, field: &str, value: Value) {
@@ -46,7 +52,7 @@ fn resources(free: u64) -> Value {
 
 fn is_disk_full(status: &StatusResponse) -> bool {
     status
-        .conditions
+        .health_conditions
         .iter()
         .flatten()
         .any(|one| one.code == "disk_nearly_full")

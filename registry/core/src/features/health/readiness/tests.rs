@@ -31,7 +31,7 @@ fn losses(status: &StatusResponse) -> Vec<ZoneLossEffect> {
         .zones
         .iter()
         .flat_map(|all| &all.zones)
-        .map(|zone| zone.loss)
+        .map(|zone| zone.effect_of_loss)
         .collect()
 }
 
@@ -72,7 +72,7 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
             codes(&status.warnings).contains(&ZONE_AT_RISK),
             expected.contains(&Stop)
         );
-        assert_eq!(status.readiness.healing_blocked_by, []);
+        assert_eq!(status.healing_readiness.healing_blocked_by, []);
     }
     assert_eq!(
         losses(&status_of(&[1, 1, 2, 3], &[2, 3], FaultModel::Byzantine))[0],
@@ -90,14 +90,17 @@ fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
     let mut disk = disk();
     let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]);
     assert_eq!(
-        codes(&site.status().readiness.loss_forecasts[0].operator_needed_reasons),
+        codes(&site.status().healing_readiness.loss_forecasts[0].operator_needed_reasons),
         ["seats_unfilled"]
     );
     site.running.remove(&1);
     site.pass(20);
     let status = site.status();
     assert_eq!(losses(&status), [Replacement, Stop, Stop, Stop]);
-    assert_eq!(codes(&status.readiness.healing_blocked_by), ["others"]);
+    assert_eq!(
+        codes(&status.healing_readiness.healing_blocked_by),
+        ["others"]
+    );
     assert_eq!(status.zones.unwrap().tolerated_zone_failures, 0);
 }
 
@@ -150,7 +153,10 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
         );
         let first = &status.zones.unwrap().zones[0];
         assert_eq!(
-            (first.loss, codes(&first.operator_needed_reasons).concat()),
+            (
+                first.effect_of_loss,
+                codes(&first.operator_needed_reasons).concat()
+            ),
             (loss, reason.to_owned()),
             "{replicas:?} {store:?}"
         );
@@ -182,11 +188,14 @@ fn a_registry_that_would_not_act_promises_no_recovery() {
         assert_eq!(
             (
                 losses(&status)[0],
-                codes(&status.readiness.healing_blocked_by)
+                codes(&status.healing_readiness.healing_blocked_by)
             ),
             (Stop, vec![code])
         );
-        assert_eq!(status.readiness.refused_operations["recover"].code, code);
+        assert_eq!(
+            status.healing_readiness.refused_operations["recover"].code,
+            code
+        );
     }
 }
 
@@ -201,7 +210,7 @@ fn a_restarted_registry_waits_for_heartbeats_before_it_reports_a_lost_quorum() {
         assert_eq!(
             (
                 status.awaits_heartbeats(),
-                status.readiness.healing_blocked_by.is_empty()
+                status.healing_readiness.healing_blocked_by.is_empty()
             ),
             (expected, expected),
             "{:?}",
@@ -244,7 +253,7 @@ proptest! {
         let all_keep_it = |count: usize| (0..1u32 << 7).filter(|lost| lost.count_ones() as usize == count).all(keeps_quorum);
         prop_assert!(all_keep_it(zones.tolerated_zone_failures) && !all_keep_it(zones.tolerated_zone_failures + 1));
         for zone in zones.zones {
-            prop_assert_eq!(machines.len() - zone.validators.len() >= quorum, zone.loss == Replacement);
+            prop_assert_eq!(machines.len() - zone.validators.len() >= quorum, zone.effect_of_loss == Replacement);
         }
     }
 }

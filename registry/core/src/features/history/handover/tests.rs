@@ -28,7 +28,7 @@ fn draining() -> Cluster {
         .get_mut(&NodeId::numbered(5))
         .unwrap()
         .record
-        .leaving = Some(DepartureKind::Drain);
+        .requested_departure = Some(DepartureKind::Drain);
     state
 }
 
@@ -45,7 +45,13 @@ fn report(state: &mut Cluster, i: u64) -> &mut Heartbeat {
 #[test]
 fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
     let mut state = draining();
-    let document = state.kernel.membership.chain().unwrap().document.clone();
+    let document = state
+        .kernel
+        .membership
+        .chain()
+        .unwrap()
+        .genesis_document
+        .clone();
     let next = axolotl_common::EpochRecord {
         number: Epoch(1),
         ..document.first_epoch_record()
@@ -63,7 +69,7 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
     };
     assert!(is_stopped(&state), "earlier releases copy no pool");
     for (i, epoch, expected) in [(1, 0, false), (5, 1, false), (2, 1, true)] {
-        report(&mut state, i).txpool_synced_epoch = Some(Epoch(epoch));
+        report(&mut state, i).txpools_copied_up_to_epoch = Some(Epoch(epoch));
         assert_eq!(is_stopped(&state), expected, "node{i}");
     }
 }
@@ -84,10 +90,10 @@ fn only_the_last_holder_of_old_state_is_warned_about() {
     ] {
         let mut state = draining();
         for i in 1..=3 {
-            report(&mut state, i).state = Some(held((8_000, 8_000)));
+            report(&mut state, i).state_history = Some(held((8_000, 8_000)));
         }
-        report(&mut state, 4).state = fourth.map(held);
-        report(&mut state, 5).state = Some(held(own));
+        report(&mut state, 4).state_history = fourth.map(held);
+        report(&mut state, 5).state_history = Some(held(own));
         let found = unique_state(
             &state.kernel,
             &NodeId::numbered(5),

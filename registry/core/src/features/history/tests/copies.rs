@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     BlockRanges, ProcessId,
-    registry_api::{DamageReport, UNFIT_CONFLICT},
+    registry_api::{BlockDamageReport, UNFIT_CONFLICT},
 };
 
 use super::*;
@@ -45,7 +45,7 @@ impl Network {
         let mut network = Self::new(0);
         for beat in &mut network.beats {
             (beat.oldest_block, beat.configured_oldest_block) = (Height(61), Some(Height(1)));
-            beat.history = Some(HistoryReport::default());
+            beat.block_retention = Some(BlockRetentionReport::default());
         }
         network.round(&ALL);
         network.wait(20);
@@ -79,16 +79,16 @@ impl Network {
         };
         self.state.retention = Retention::restored(
             numbers.iter().map(data),
-            self.state.kernel.rules.replaced_data_ttl,
+            self.state.kernel.rules.replaced_validator_data_ttl,
             0,
         );
     }
 
     /// Lets the reader of a node's data call. Returns whether it is to go on.
     fn read(&mut self, number: u8, holds: &BlockRanges) -> bool {
-        let offered = HistoryOffer {
-            reader_process: ProcessId([number; 16]),
-            node: Some(NodeId::numbered(number.into())),
+        let offered = OldBlocksOffer {
+            serving_process_id: ProcessId([number; 16]),
+            data_source_node: Some(NodeId::numbered(number.into())),
             offered_blocks: Some(holds.clone()),
         };
         let work = offer(&mut self.state, offered, true, self.now).unwrap();
@@ -123,9 +123,9 @@ impl Network {
                 disk_free_bytes: free_mib << 20,
                 disk_total_bytes: 100 * GIB,
                 disk_id,
-                data_bytes: 3 * GIB,
+                data_directory_bytes: 3 * GIB,
                 read_load: None,
-                finality: None,
+                finality_latency: None,
             });
         }
         self.wait(10);
@@ -154,7 +154,10 @@ fn only_trusted_and_intact_copies_count() {
             |network| network.record(5).approval = SeatApproval::Undecided,
             blocks(1, 60),
         ),
-        (|network| network.beats[4].data_lost = true, blocks(1, 60)),
+        (
+            |network| network.beats[4].is_data_directory_lost = true,
+            blocks(1, 60),
+        ),
         (
             |network| network.beats[4].unfit_reason = Some(Notice::new(UNFIT_CONFLICT, "")),
             blocks(1, 60),
@@ -180,8 +183,8 @@ fn only_trusted_and_intact_copies_count() {
 fn damage_and_pruning_on_purpose_are_not_missing_history() {
     let mut network = Network::replaced();
     for beat in &mut network.beats {
-        (beat.history, beat.configured_oldest_block) = (None, Some(Height(61)));
-        beat.damage = Some(DamageReport {
+        (beat.block_retention, beat.configured_oldest_block) = (None, Some(Height(61)));
+        beat.block_damage = Some(BlockDamageReport {
             lowest_unrepaired_block: Some(Height(80)),
         });
     }
@@ -235,7 +238,12 @@ fn kept_data_is_probed_in_turn_and_read_until_a_node_has_its_blocks() {
     assert!(network.read(13, &blocks(20, 70)));
     network.now -= Duration::from_secs(5);
     network.wait(10);
-    let offered = Vec::from_iter(network.offers.iter().filter_map(|offer| offer.node.clone()));
+    let offered = Vec::from_iter(
+        network
+            .offers
+            .iter()
+            .filter_map(|offer| offer.data_source_node.clone()),
+    );
     assert_eq!(offered, labels(&[13]));
     network.beats[2].oldest_block = Height(1);
     network.wait(10);
@@ -290,7 +298,7 @@ fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
 fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_return() {
     let mut network = Network::replaced();
     let mut out = EffectCollector::new(
-        Moment {
+        ClockReadings {
             now: network.now,
             wall_ms: 0,
         },
@@ -306,7 +314,7 @@ fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_retur
             network.stored.write(&write).unwrap();
         }
     }
-    assert_eq!(network.stored.accepted_loss.blocks, blocks(1, 60));
+    assert_eq!(network.stored.accepted_block_loss.blocks, blocks(1, 60));
     assert_eq!(network.copies(), []);
 
     network.keep(&[11], |data| data.release = Release::Time);
@@ -320,7 +328,7 @@ fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_retur
 
     network.beats[0].oldest_block = Height(31);
     network.wait(10);
-    assert_eq!(network.stored.accepted_loss.blocks, blocks(1, 30));
+    assert_eq!(network.stored.accepted_block_loss.blocks, blocks(1, 30));
     network.beats[0].oldest_block = Height(61);
     network.keep(&[], |_| {});
     network.wait(10);
@@ -342,7 +350,7 @@ fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node
         assert_eq!(network.erased(), erased, "{disk} {free_mib}");
     }
     let mut out = EffectCollector::new(
-        Moment {
+        ClockReadings {
             now: network.now,
             wall_ms: 0,
         },

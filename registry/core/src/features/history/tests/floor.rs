@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     BlockRanges,
-    registry_api::{ArchiveProgress, ArchivedBlock, HistoryFloor},
+    registry_api::{ArchivedBlock, ArchiverReport, HistoryFloor},
 };
 
 use super::{copies::blocks, *};
@@ -20,7 +20,7 @@ const HEAD: u64 = 5_000;
 const HISTORY_BLOCKS: u64 = 1_000;
 const EVERYTHING: HistoryFloor = HistoryFloor {
     oldest_block: Height(1),
-    history_blocks: None,
+    blocks_kept_below_head: None,
 };
 
 impl Network {
@@ -32,7 +32,7 @@ impl Network {
             network.limit(node, HEAD, HISTORY_BLOCKS);
         }
         network.limit(5, HEAD, of_node5.unwrap_or(HEAD));
-        network.beats[4].history = of_node5.is_none().then(HistoryReport::default);
+        network.beats[4].block_retention = of_node5.is_none().then(BlockRetentionReport::default);
         network.round(&ALL);
         network
     }
@@ -40,7 +40,7 @@ impl Network {
     /// Lets a node hold exactly what its `HISTORY_BLOCKS` asks for at this head.
     fn limit(&mut self, node: usize, head: u64, kept: u64) {
         let beat = &mut self.beats[node - 1];
-        beat.history = None;
+        beat.block_retention = None;
         beat.height = Height(head);
         beat.oldest_block = Height(head.saturating_sub(kept).max(1));
         beat.configured_oldest_block = Some(beat.oldest_block);
@@ -55,7 +55,7 @@ impl Network {
     }
 
     fn output(&self) -> EffectCollector {
-        let at = Moment {
+        let at = ClockReadings {
             now: self.now,
             wall_ms: 0,
         };
@@ -65,7 +65,7 @@ impl Network {
     /// Reads the floor from the store again, as a start of the registry does.
     fn reload(&mut self) {
         self.state.history_floor = Floor::restored(
-            self.stored.history_floor.clone(),
+            self.stored.block_retention_floor.clone(),
             self.stored.nodes.values(),
         );
     }
@@ -100,15 +100,15 @@ impl Network {
 
     /// Lets an archiver report that it fails, and that its archive has these blocks.
     fn archive(&mut self, oldest: u64, newest: u64) {
-        let progress = ArchiveProgress {
-            archived: Some(ArchivedBlock {
+        let progress = ArchiverReport {
+            newest_restorable_block: Some(ArchivedBlock {
                 height: Height(newest),
                 timestamp: 0,
-                was_chain_head: true,
+                was_head_of_source_node: true,
             }),
             oldest_block: Some(Height(oldest)),
             failure: Some("the packs are in cold storage".to_owned()),
-            ..ArchiveProgress::default()
+            ..ArchiverReport::default()
         };
         let at = self.output().input_time;
         self.state.archive_lag.report(at, Height(newest), progress);
@@ -145,7 +145,7 @@ fn a_full_node_that_the_registry_has_forgotten_counts_until_another_succeeds_it(
     assert_eq!(network.missing(), blocks(1, 3_999));
     assert_eq!(network.readers(), [], "no node would take its blocks");
 
-    network.beats[0].history = Some(HistoryReport::default());
+    network.beats[0].block_retention = Some(BlockRetentionReport::default());
     network.wait(10);
     assert_eq!(network.readers(), [NodeId::numbered(5)]);
 
@@ -229,7 +229,7 @@ fn a_store_without_a_floor_takes_the_claims_of_its_records() {
         ..network.record(5).clone()
     };
     network.stored.nodes.insert(record.label.clone(), record);
-    network.stored.history_floor = None;
+    network.stored.block_retention_floor = None;
     network.reload();
 
     network.wait(20);
@@ -238,7 +238,13 @@ fn a_store_without_a_floor_takes_the_claims_of_its_records() {
 
 #[test]
 fn a_restart_keeps_only_full_nodes_that_stood_beside_pruning_ones() {
-    let after_restart = |network: Network| network.stored.history_floor.unwrap().after_restart();
+    let after_restart = |network: Network| {
+        network
+            .stored
+            .block_retention_floor
+            .unwrap()
+            .after_restart()
+    };
 
     let full_node = [(key(5).public(), Depth::All)];
     assert_eq!(after_restart(Network::mixed(None)).depths, full_node.into());

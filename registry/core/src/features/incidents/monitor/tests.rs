@@ -16,7 +16,7 @@ use crate::inputs::{
 
 fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> {
     Some(ClientImpact {
-        longest_wait_ms,
+        longest_wait_for_block_ms: longest_wait_ms,
         covers_whole_incident: complete,
     })
 }
@@ -117,8 +117,11 @@ fn heartbeats_become_samples() {
         samples.chain.min_voting_validators[2..4],
         [Some(4), Some(3)]
     );
-    assert_eq!(samples.chain.longest_wait_ms[2..4], [Some(40), Some(700)]);
-    assert_eq!(samples.chain.longest_wait_ms[5], Some(0));
+    assert_eq!(
+        samples.chain.longest_wait_for_block_ms[2..4],
+        [Some(40), Some(700)]
+    );
+    assert_eq!(samples.chain.longest_wait_for_block_ms[5], Some(0));
     assert_eq!(
         samples.nodes[3].max_pending_transactions[3..],
         [Some(0), None, None]
@@ -154,5 +157,5 @@ fn an_epoch_that_the_log_lacks_is_announced_again() {
     assert_eq!(epochs.count(), 2);
     cluster.life.reconcile(&mut cluster.machine).unwrap();
     (0..4).for_each(|_| cluster.without_the_last(None));
-    assert_eq!(cluster.incident().nodes, [NodeId::numbered(4)]);
+    assert_eq!(cluster.incident().failed_nodes, [NodeId::numbered(4)]);
 }

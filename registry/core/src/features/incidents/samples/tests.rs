@@ -41,7 +41,7 @@ fn shown(
 ) -> TimeSeriesResponse {
     let now = time_of(samples.chain.newest());
     let wall_ms = START_MS + now.as_millis() as u64;
-    samples.shown(Moment { now, wall_ms }, range, wanted)
+    samples.shown(ClockReadings { now, wall_ms }, range, wanted)
 }
 
 fn labels(numbers: Range<u64>) -> Vec<NodeId> {
@@ -55,9 +55,9 @@ fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
     for sample in 1..=3 {
         for beat in &mut beats {
             beat.height.0 = 25 * sample;
-            beat.commits = Some(CommitReport {
-                transactions: 5_000 * sample,
-                longest_wait_ms: None,
+            beat.commit_stats = Some(CommitReport {
+                committed_transactions: 5_000 * sample,
+                longest_wait_for_block_ms: None,
             });
             beat.incarnation += u64::from(sample == 3);
         }

@@ -20,7 +20,7 @@ fn observed(world: &World, reads: &[u32], wanted: usize) -> PlanInput {
     for (number, reads) in (5..).zip(reads) {
         let mut place = observed.kernel.instances[0].clone();
         (place.label, place.node_number) = (NodeId::numbered(number), number);
-        (place.origin, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
+        (place.created_by, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
         observed.observers.present.push(Observer {
             label: place.label.clone(),
             number,

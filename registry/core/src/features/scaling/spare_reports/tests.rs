@@ -97,10 +97,9 @@ fn a_stalled_spare_is_replaced() {
         why,
     };
     assert_eq!(planning::plan(&mut state, now, None).actions, [removal]);
-    state
-        .kernel
-        .fleet
-        .update(&label, &mut output(), |record| record.removing = Some(why));
+    state.kernel.fleet.update(&label, &mut output(), |record| {
+        record.removal_reason = Some(why);
+    });
     let why = SpawnReason::Spares {
         current_spares: 0,
         target_spares: 1,
@@ -150,7 +149,7 @@ fn a_spare_that_copies_contract_storage_has_not_stalled() {
         let now = AT + second * SECOND;
         beat_of(&mut state, now, 5, &[], |beat| {
             beat.height = Height(100);
-            beat.catching_up = Some(CatchUpProgress::State {
+            beat.catch_up_progress = Some(CatchUpProgress::State {
                 accounts: 7,
                 percent: 50,
                 seconds_left: None,
@@ -184,9 +183,9 @@ fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
                     disk_free_bytes: free,
                     disk_total_bytes: 2_000,
                     disk_id: 0,
-                    data_bytes,
+                    data_directory_bytes: data_bytes,
                     read_load: None,
-                    finality: None,
+                    finality_latency: None,
                 });
             });
         }

@@ -99,7 +99,7 @@ fn a_recovery_waits_for_no_new_node() {
     observed.kernel.recovery = Some(RecoveryProgress {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
-        locked_record_members: Vec::new(),
+        members_of_record_in_locked_block: Vec::new(),
     });
     assert_eq!(actions(&world, &observed), []);
     assert_eq!(ready(&world), [5, 6].into());
@@ -272,12 +272,12 @@ fn a_voting_validator_is_moved_only_at_rest() {
         ),
         (
             "others run it",
-            |o| o.kernel.seats[3].instance = None,
+            |o| o.kernel.seats[3].instance_label = None,
             Some(3),
         ),
         (
             "old reports",
-            |o| o.kernel.seats[0].has_recent_report = false,
+            |o| o.kernel.seats[0].was_recently_heard_from = false,
             None,
         ),
         ("an upgrade", |o| o.spare_limits.is_upgrading = true, None),

@@ -25,7 +25,7 @@ use crate::{
     kernel::settings::CoreSettings,
     types::{
         call::{CallError, VerifiedCaller},
-        effect::{Effect, InputOutcome, Moment},
+        effect::{ClockReadings, Effect, InputOutcome},
         instance::{
             CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
             RuntimeCapabilities, RuntimeChange, RuntimeCommand, SpawnSpec,
@@ -101,7 +101,7 @@ fn settings(n: u64) -> CoreSettings {
 }
 
 fn open(stored: &mut StoreContents, n: u64, number: u8) -> Core {
-    let at = Moment {
+    let at = ClockReadings {
         now: Now::ZERO,
         wall_ms: 1_000_000 * u64::from(number),
     };
@@ -151,8 +151,8 @@ impl Network {
         network
     }
 
-    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>) -> T {
-        let at = Moment {
+    fn input<T>(&mut self, input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>) -> T {
+        let at = ClockReadings {
             now: self.clock - self.started,
             wall_ms: 1_000_000 + self.clock.as_millis() as u64,
         };
@@ -163,13 +163,13 @@ impl Network {
     fn meet_runtime(&mut self) {
         let runtime = RuntimeCapabilities {
             starts_nodes: true,
-            makes_genesis_nodes: true,
+            creates_genesis_nodes: true,
         };
         self.input(|core, at| core.runtime().set_capabilities(at, runtime));
         let found = self.processes.values().map(|process| ListedInstance {
             instance: process.instance.clone(),
-            origin: InstanceOrigin::Registry,
-            ended: None,
+            created_by: InstanceOrigin::Registry,
+            exit: None,
         });
         let found: Vec<ListedInstance> = found.collect();
         let doubles = self.input(|core, at| core.runtime().observe_instances(at, found, true));
@@ -292,7 +292,7 @@ impl Network {
     /// Whether the releases of all nodes know the next fork.
     pub(super) fn knows_next_fork(&self) -> bool {
         let mut nodes = self.core.state().nodes.all().values();
-        nodes.all(|node| node.record.versions.fork == NEXT_FORK)
+        nodes.all(|node| node.record.supported_versions.newest_fork == NEXT_FORK)
     }
 
     /// Puts the newest signed record into force.
@@ -371,25 +371,25 @@ impl Network {
         let protocol = if release == Some("foreign") { 9 } else { 1 };
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(node)),
-            wants_first_seat: node == 1,
+            wants_first_genesis_seat: node == 1,
             role: Role::Validator,
             volume_id: VolumeId([number; 16]),
             incarnation: process.instance.spawn_attempt,
-            process: ProcessId([process.instance.spawn_attempt as u8; 16]),
+            process_id: ProcessId([process.instance.spawn_attempt as u8; 16]),
             genesis_hash: None,
             epoch: None,
-            addresses: vec![format!("/dns4/node{node}/tcp/50051")],
+            p2p_addresses: vec![format!("/dns4/node{node}/tcp/50051")],
             http_url: format!("http://node{node}:8080"),
             rpc_url: format!("http://node{node}:8545"),
-            version: String::new(),
+            software_version: String::new(),
             zone: None,
-            versions: SupportedVersions {
-                supports_charter: false,
+            supported_versions: SupportedVersions {
+                supports_owners_charter: false,
                 oldest_protocol: protocol,
                 newest_protocol: protocol,
                 supports_owners: true,
                 data_format: if release == Some("converts") { 2 } else { 1 },
-                fork: match release {
+                newest_fork: match release {
                     Some("good") => NEXT_FORK,
                     _ => Fork::OSAKA,
                 },
@@ -415,7 +415,7 @@ impl Network {
         let others = self.votes.iter().filter(|(other, _)| **other != node);
         let report = |(other, at): (&u64, &Now)| VoteReport {
             validator: key(*other),
-            height,
+            last_vote_height: height,
             last_vote_age_ms: (self.clock - *at).as_millis() as u64,
             votes_missing_for_ms: None,
         };
@@ -432,37 +432,37 @@ impl Network {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
-            certificate: None,
+            head_certificate: None,
             head_timestamp: None,
-            damage: None,
+            block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: None,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
-            tls_expiry: None,
-            proposal: None,
-            txpool_synced_epoch: None,
-            state: None,
-            data_lost: false,
+            tls_expires_unix_s: None,
+            pending_governance_proposal: None,
+            txpools_copied_up_to_epoch: None,
+            state_history: None,
+            is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
-            history: None,
+            block_retention: None,
             peer_count: 3,
             reachable_peers: Vec::new(),
             syncing: false,
-            catching_up: None,
+            catch_up_progress: None,
             resources: self.free_bytes.map(|free| {
 let found = serde_json::json!({ "cpu_percent": 0, "memory_bytes": 0, "disk_free_bytes": free, "disk_total_bytes": 1_u64 << 34 });
 serde_json::from_value(found).unwrap()
 }),
             last_commit_age_ms: Some(0),
-            commits: None,
+            commit_stats: None,
             voting: self.votes(node),
             unfit_reason: None,
             sealed_epoch: None,
-            votes: others.map(report).collect(),
-            proposal_faults: Vec::new(),
-            evidence: Vec::new(),
+            received_votes: others.map(report).collect(),
+            block_proposal_faults: Vec::new(),
+            equivocation_evidence: Vec::new(),
         };
         let signed = VerifiedCaller {
             key: key(node),
@@ -500,7 +500,7 @@ serde_json::from_value(found).unwrap()
         let instance = Instance {
             node: spec.node.clone(),
             spawn_attempt: spec.spawn_attempt,
-            info: RuntimeInfo::Process { pid: 1 },
+            runtime_info: RuntimeInfo::Process { pid: 1 },
             runtime_handle: format!("{}/{}", spec.node_number, spec.spawn_attempt),
             public_rpc_url: None,
             machine: None,

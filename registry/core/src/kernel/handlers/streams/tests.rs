@@ -1,4 +1,4 @@
-use axolotl_common::recovery::{RegistryPromises, StartId};
+use axolotl_common::recovery::{PromisesToRegistry, StartId};
 
 use super::*;
 
@@ -24,10 +24,10 @@ fn a_validator_that_overstates_the_registrys_start_count_at_each_takeover_cannot
             let highest = (own.start_number..).take_while(is_believed).last().unwrap();
             assert!(highest > own.start_number + 800, "{take_over}: {highest}");
             own = start(highest + 1);
-            let met = RegistryPromises::default().accept_registry_with_offline_keys(
-                axolotl_common::AuthorityMandate {
+            let met = PromisesToRegistry::default().accept_registry_with_offline_keys(
+                axolotl_common::LastObeyedAuthority {
                     authority_generation: generation,
-                    unanchored: None,
+                    appointment_not_yet_on_chain: None,
                 },
                 &[own],
                 true,

@@ -48,7 +48,7 @@ fn set(n: u8, rule: QuorumRule) -> ValidatorSet {
 fn silent(i: u8) -> VoteReport {
     VoteReport {
         validator: key(i),
-        height: Height(90),
+        last_vote_height: Height(90),
         last_vote_age_ms: 9_000,
         votes_missing_for_ms: Some(8_500),
     }
@@ -57,7 +57,7 @@ fn silent(i: u8) -> VoteReport {
 fn heard(i: u8) -> VoteReport {
     VoteReport {
         validator: key(i),
-        height: HEAD,
+        last_vote_height: HEAD,
         last_vote_age_ms: 20,
         votes_missing_for_ms: None,
     }
@@ -316,7 +316,7 @@ fn a_member_counts_as_silent_until_enough_others_receive_its_votes_again() {
             last_vote_at: at(1),
             reporters: vec![NodeId::numbered(2), NodeId::numbered(3)],
             missed_heights: 7,
-            is_confirmed: true,
+            is_confirmed_by_newest_reports: true,
         },
     )]);
     let table: [(Missed<'_>, &[u8]); 6] = [
@@ -332,12 +332,15 @@ fn a_member_counts_as_silent_until_enough_others_receive_its_votes_again() {
         let silences = judged(&set, &reports(4, missed), &known);
         assert_eq!(numbers(&silences), expected, "{missed:?}");
         let mut kept = silences.values();
-        assert!(kept.all(|silence| !silence.is_confirmed), "{missed:?}");
+        assert!(
+            kept.all(|silence| !silence.is_confirmed_by_newest_reports),
+            "{missed:?}"
+        );
     }
     let silences = judged(&set, &reports(4, &[(2, &[4]), (3, &[4])]), &known);
     let silence = &silences[&key(4)];
     assert!(
-        silence.is_confirmed && silence.missed_heights == 10,
+        silence.is_confirmed_by_newest_reports && silence.missed_heights == 10,
         "{silence:?}"
     );
     assert_eq!(
@@ -355,15 +358,22 @@ fn the_not_voting_symptom_names_the_reporters_and_the_age_of_the_last_vote() {
         last_vote_at: at(1),
         reporters: vec![NodeId::numbered(2), NodeId::numbered(3)],
         missed_heights: 7,
-        is_confirmed: true,
+        is_confirmed_by_newest_reports: true,
     };
     let symptom = silence.symptom(at(13));
     assert_eq!(symptom.code.code(), "not_voting");
     assert_eq!(
-        (symptom.height, symptom.last_vote_age_ms),
+        (
+            symptom.last_vote_or_equivocation_height,
+            symptom.last_vote_age_ms
+        ),
         (Height(80), 12_000)
     );
     assert_eq!(symptom.reporters, silence.reporters);
     let said = "its votes have not reached node2, node3 for 12 s, the last was for height 80";
-    assert!(symptom.text.starts_with(said), "{}", symptom.text);
+    assert!(
+        symptom.description.starts_with(said),
+        "{}",
+        symptom.description
+    );
 }

@@ -28,26 +28,26 @@ impl Disk {
                 disk_free_bytes: 72 * GB,
                 disk_total_bytes: 100 * GB,
                 disk_id: 1,
-                data_bytes: 20 * GB,
+                data_directory_bytes: 20 * GB,
                 read_load: None,
-                finality: None,
+                finality_latency: None,
             },
             context: DiskForecastContext {
                 forecast_window: 6 * HOUR,
                 data_limit_bytes: None,
                 has_bulk_fetching_node: false,
-                neighbour_bytes_per_day: None,
+                other_nodes_bytes_per_day: None,
             },
         }
     }
 
     fn write(&mut self, bytes: u64) {
-        self.resources.data_bytes += bytes;
+        self.resources.data_directory_bytes += bytes;
         self.resources.disk_free_bytes -= bytes;
     }
 
     fn delete(&mut self, bytes: u64) {
-        self.resources.data_bytes -= bytes;
+        self.resources.data_directory_bytes -= bytes;
         self.resources.disk_free_bytes += bytes;
     }
 
@@ -166,7 +166,7 @@ fn a_disk_that_other_programs_fill_causes_a_warning_only_a_day_before_it_is_full
     ];
     for (case, nodes, others, is_filling) in table {
         let mut disk = Disk::new();
-        disk.context.neighbour_bytes_per_day = nodes.map(|steps: u64| steps * 1_440 * STEP);
+        disk.context.other_nodes_bytes_per_day = nodes.map(|steps: u64| steps * 1_440 * STEP);
         disk.run(HOUR, |disk| {
             disk.write(STEP);
             disk.resources.disk_free_bytes -= others * STEP;
@@ -205,9 +205,9 @@ fn the_data_limit_caps_free_and_total_space_if_it_is_smaller_than_the_disk() {
         disk_free_bytes: 50 * GB,
         disk_total_bytes: 100 * GB,
         disk_id: 1,
-        data_bytes: 7 * GB,
+        data_directory_bytes: 7 * GB,
         read_load: None,
-        finality: None,
+        finality_latency: None,
     };
     let table = [
         (None, (50 * GB, 100 * GB)),

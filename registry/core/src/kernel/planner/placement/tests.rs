@@ -24,11 +24,11 @@ fn seat(zone: Zone, condition: ValidatorCondition) -> Seat {
         condition,
         is_leader: false,
         last_seen_at: None,
-        has_recent_report: true,
+        was_recently_heard_from: true,
         is_catching_up: false,
-        undelivered_votes: None,
+        vote_silence: None,
         is_instance_running: Some(true),
-        instance: None,
+        instance_label: None,
     }
 }
 

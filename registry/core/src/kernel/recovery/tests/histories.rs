@@ -44,7 +44,7 @@ fn history(seed: u64) -> (Epoch, usize) {
         world.turn(node, true);
     }
     let whole = |world: &World| {
-        world.memory.ballot_state.intent.is_none()
+        world.memory.ballot_state.current_attempt.is_none()
             && world.signed.is_none()
             && world.unsealed() >= world.set().quorum()
     };

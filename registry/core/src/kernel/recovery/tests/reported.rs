@@ -10,7 +10,7 @@ use super::{
     take_over::ACCEPT,
     world::{CHAIN, World, key, public},
 };
-use crate::kernel::recovery::{KnownEpochs, answers::CollectedAnswers};
+use crate::kernel::recovery::{KnownEpochs, answers::CollectedRecoveryAnswers};
 
 /// Runs a recovery to its end, and returns the record.
 fn recover(world: &mut World) -> SignedRecord {
@@ -21,7 +21,7 @@ fn recover(world: &mut World) -> SignedRecord {
 
 fn report(record: &SignedRecord) -> RecoveryAnswer {
     RecoveryAnswer {
-        record: Some(Box::new(record.clone())),
+        newer_epoch_record: Some(Box::new(record.clone())),
         ..RecoveryAnswer::default()
     }
 }
@@ -30,11 +30,11 @@ fn report(record: &SignedRecord) -> RecoveryAnswer {
 fn the_registry_keeps_a_nodes_recovery_draft_only_if_a_reported_record_gives_the_node_a_seat() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
-    let mut answers = CollectedAnswers::default();
+    let mut answers = CollectedRecoveryAnswers::default();
     let met = world.memory.registry_starts[0];
     for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
         answer.newest_registry_start = Some(met);
-        answer.staged.clone_from(&world.nodes[&7].staged);
+        answer.staged_draft.clone_from(&world.nodes[&7].staged);
         assert_eq!(
             answers.on_answer(&old.epochs(), public(7), answer, None, old.now),
             []
@@ -111,7 +111,7 @@ fn the_registry_does_not_store_a_reported_record_that_is_padded_with_junk_approv
     for (reporter, record, holds_up) in
         [(9, &record, false), (1, &record, true), (1, &forged, false)]
     {
-        let (mut answers, reporter) = (CollectedAnswers::default(), public(reporter));
+        let (mut answers, reporter) = (CollectedRecoveryAnswers::default(), public(reporter));
         answers.on_answer(&old.epochs(), reporter, report(record), None, old.now);
         assert_eq!(answers.take_learned_record(&old.epochs()), None);
         assert_eq!(

@@ -116,9 +116,13 @@ fn validators_that_joined_in_one_recovery_count_as_survivors_in_the_next() {
 fn a_returning_quorum_cancels_a_recovery_and_a_new_epoch_lets_stopped_voters_vote_again() {
     // Before the seal nothing happened.
     let mut world = lost(4, 2);
-    assert!(world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    assert!(world.until(120, |world| {
+        world.memory.ballot_state.current_attempt.is_some()
+    }));
     world.turn(3, true);
-    assert!(world.until(20, |world| world.memory.ballot_state.intent.is_none()));
+    assert!(world.until(20, |world| {
+        world.memory.ballot_state.current_attempt.is_none()
+    }));
     assert!(world.nodes.values().all(|node| node.sealed.is_none()));
     // With one sealed, three others are a quorum: a planned record heals the one.
     let mut world = lost(4, 2);
@@ -126,7 +130,7 @@ fn a_returning_quorum_cancels_a_recovery_and_a_new_epoch_lets_stopped_voters_vot
         world
             .memory
             .ballot_state
-            .intent
+            .current_attempt
             .is_some_and(|i| i.has_ordered_seal)
     }));
     for seed in [5, 6, 7, 8] {
@@ -186,7 +190,9 @@ fn validators_refuse_a_registry_on_an_outdated_store_so_it_starts_no_recovery() 
     world.tick();
     world.memory = copy;
     world.restart(9);
-    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    assert!(!world.until(120, |world| {
+        world.memory.ballot_state.current_attempt.is_some()
+    }));
     let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "refused");
     let word = RecoverRequest {
@@ -209,7 +215,7 @@ fn validators_refuse_a_registry_on_an_outdated_store_so_it_starts_no_recovery() 
 #[test]
 fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
     let word = |epoch| RecoverRequest {
-        epoch: Epoch(epoch),
+        epoch_in_force: Epoch(epoch),
         accept_data_loss: true,
         take_over: false,
         approvals: Vec::new(),
@@ -268,7 +274,7 @@ fn a_recovery_finalises_the_block_that_a_survivor_locked_in_the_latest_round() {
         (record.base_height, handover.base_block_hash),
         (Height(1), late)
     );
-    assert!(handover.is_base_adopted);
+    assert!(handover.finalizes_locked_base_block);
 }
 
 #[test]
@@ -299,13 +305,17 @@ fn a_registry_on_a_cloned_store_starts_no_recovery_if_no_quorum_has_accepted_it(
     let mut world = lost(4, 2);
     let original = world.memory.clone();
     world.restart(9);
-    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    assert!(!world.until(120, |world| {
+        world.memory.ballot_state.current_attempt.is_some()
+    }));
     let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "unmet");
     assert_eq!(shown.summary.field("met"), Some(&2.into()));
     // The survivors obey the original no more either: an operator has to say which one lives.
     world.swap(&original);
-    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    assert!(!world.until(120, |world| {
+        world.memory.ballot_state.current_attempt.is_some()
+    }));
     let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "refused");
 }
@@ -333,7 +343,7 @@ fn the_lease_lets_a_restarted_registry_recover_the_chain_and_exposes_an_older_st
 #[test]
 fn the_status_warns_of_a_newer_store_if_the_lease_names_an_unknown_recovery_attempt() {
     let unknown = Some(Ballot {
-        start: RegistryStart {
+        registry_start: RegistryStart {
             start_number: 9,
             id: StartId([9; 16]),
         },
@@ -502,20 +512,20 @@ fn a_survivor_that_reports_a_head_other_than_the_genesis_block_must_supply_a_cer
     const ORIGIN: u64 = 5 << 32;
     let world = World::new(4);
     let epochs = KnownEpochs {
-        origin: Origin::at(Height(ORIGIN)),
+        genesis_height: Origin::at(Height(ORIGIN)),
         ..world.epochs()
     };
     let ballot = Ballot {
-        start: world.memory.registry_starts[0],
+        registry_start: world.memory.registry_starts[0],
         attempt: 1,
     };
     let faults = |head: u64| {
         let mut statement = world.statement(1, ballot, Epoch(0));
-        statement.head = Height(head);
+        statement.head_height = Height(head);
         let answer = RecoveryAnswer {
             seal_preview: Some(Box::new(SealPreview {
                 statement,
-                veto: None,
+                seal_refusal_reason: None,
             })),
             ..RecoveryAnswer::default()
         };

@@ -8,14 +8,14 @@ use super::world::World;
 use crate::types::refusal::RecoveryRefusal;
 
 const TAKE_OVER: RecoverRequest = RecoverRequest {
-    epoch: Epoch(0),
+    epoch_in_force: Epoch(0),
     accept_data_loss: false,
     take_over: true,
     approvals: Vec::new(),
 };
 
 pub(super) const ACCEPT: RecoverRequest = RecoverRequest {
-    epoch: Epoch(0),
+    epoch_in_force: Epoch(0),
     accept_data_loss: true,
     take_over: false,
     approvals: Vec::new(),
@@ -68,7 +68,7 @@ fn a_registry_that_restarts_during_a_takeover_waits_for_a_quorum_again() {
             && world
                 .memory
                 .ballot_state
-                .intent
+                .current_attempt
                 .is_some_and(|i| i.has_ordered_seal)
     );
     // 2, the only one that knows of the draft, is gone: the others could make another one of this number.

@@ -12,10 +12,12 @@ use axolotl_common::{
     VoteKind,
     membership::RecordKind,
     recovery::{
-        Ballot, DraftAcknowledgement, RegistryStart, SealStatement, StartId, StatedLock,
+        Ballot, DraftAcknowledgement, RegistryStart, SealStatement, SealStatementLock, StartId,
         ValidatorSets, check_acknowledgements, check_draft, with_set_added,
     },
-    registry_api::{Directive, Notice, RecoverRequest, RecoveryAnswer, SealPreview, StagedDraft},
+    registry_api::{
+        Directive, Notice, RecoverRequest, RecoveryAnswer, SealPreview, StagedRecoveryDraft,
+    },
     votes::{PolkaCertificate, Vote},
 };
 
@@ -79,8 +81,8 @@ pub(super) struct Node {
     met: Option<RegistryStart>,
     promised: Option<Ballot>,
     pub(super) sealed: Option<Epoch>,
-    pub(super) staged: Option<StagedDraft>,
-    lock: Option<StatedLock>,
+    pub(super) staged: Option<StagedRecoveryDraft>,
+    lock: Option<SealStatementLock>,
     /// The planned record that the node reports with its lock.
     locked: Option<Box<SignedRecord>>,
     pub(super) record: Option<SignedRecord>,
@@ -192,13 +194,13 @@ impl World {
     pub(super) fn epochs(&self) -> KnownEpochs<'_> {
         KnownEpochs {
             chain: CHAIN,
-            origin: Origin::ZERO,
-            sets: &self.sets,
+            genesis_height: Origin::ZERO,
+            validator_sets: &self.sets,
             blocks_finalized_by_recovery: &self.bases,
             in_force: self.in_force,
-            newest_planned: self.planned,
-            pending_recovery: self.signed,
-            oldest_planned: self.planned,
+            newest_pending_planned_epoch: self.planned,
+            pending_recovery_epoch: self.signed,
+            oldest_pending_planned_epoch: self.planned,
             authorities: authorities(),
         }
     }
@@ -231,7 +233,7 @@ impl World {
             awaits_validator_restarts: false,
             awaits_heartbeats: false,
             expects_replacements: true,
-            fence: None,
+            registry_fence_reason: None,
         }
     }
 
@@ -266,11 +268,11 @@ impl World {
             volume: VolumeId([seed; 16]),
             sealed_epoch: self.nodes[&seed].sealed.map_or(sealed, |s| s.max(sealed)),
             ballot,
-            head: Height(0),
+            head_height: Height(0),
             head_hash: HEAD,
-            certificate: None,
+            head_certificate: None,
             // A node that comes back receives the newest record before anything else.
-            governing_epoch: self.in_force,
+            epoch_of_next_block: self.in_force,
             lock: self.nodes[&seed].lock.clone(),
             last_vote: None,
             highest_peer_votes: Vec::new(),
@@ -315,7 +317,10 @@ impl World {
                 Directive::SealPreview { ballot, epoch } => {
                     let statement = self.statement(seed, *ballot, *epoch);
                     let veto = None;
-                    answer.seal_preview = Some(Box::new(SealPreview { statement, veto }));
+                    answer.seal_preview = Some(Box::new(SealPreview {
+                        statement,
+                        seal_refusal_reason: veto,
+                    }));
                 }
                 Directive::Seal { ballot, epoch, .. } => {
                     let alive = self.unsealed();
@@ -324,7 +329,7 @@ impl World {
                         "sealed while {alive} unsealed members live"
                     );
                     let statement = self.statement(seed, *ballot, *epoch);
-                    answer.statement = Some(Box::new(statement.sign(&CHAIN, &key(seed))));
+                    answer.seal_statement = Some(Box::new(statement.sign(&CHAIN, &key(seed))));
                     let node = self.nodes.get_mut(&seed).expect("it is there");
                     node.sealed = node.sealed.max(Some(*epoch));
                 }
@@ -342,14 +347,14 @@ impl World {
                         panic!("a draft that does not hold: {error}");
                     }
                     let hash = draft.hash(&CHAIN);
-                    answer.acknowledgement = Some(DraftAcknowledgement::new(
+                    answer.draft_acknowledgement = Some(DraftAcknowledgement::new(
                         &CHAIN,
                         *ballot,
                         &hash,
                         &key(seed),
                     ));
                     let node = self.nodes.get_mut(&seed).expect("it is there");
-                    node.staged = Some(StagedDraft {
+                    node.staged = Some(StagedRecoveryDraft {
                         ballot: *ballot,
                         draft: draft.clone(),
                     });
@@ -361,17 +366,17 @@ impl World {
         answer.newest_registry_start = node.met;
         answer.promised_ballot = node.promised;
         answer.sealed_epoch = node.sealed;
-        answer.staged = node.staged.clone();
+        answer.staged_draft = node.staged.clone();
         answer.record_in_locked_block = node.locked.clone();
         let epochs = KnownEpochs {
             chain: CHAIN,
-            origin: Origin::ZERO,
-            sets: &self.sets,
+            genesis_height: Origin::ZERO,
+            validator_sets: &self.sets,
             blocks_finalized_by_recovery: &self.bases,
             in_force: self.in_force,
-            newest_planned: self.planned,
-            pending_recovery: self.signed,
-            oldest_planned: self.planned,
+            newest_pending_planned_epoch: self.planned,
+            pending_recovery_epoch: self.signed,
+            oldest_pending_planned_epoch: self.planned,
             authorities: authorities(),
         };
         let faults = self
@@ -409,7 +414,7 @@ impl World {
                 assert_eq!(draft.kind == RecordKind::Forced, self.is_forced());
                 let draft = (**draft).clone();
                 let signed = SignedRecord {
-                    acknowledgements: acknowledgements.clone(),
+                    draft_acknowledgements: acknowledgements.clone(),
                     ..draft.sign(&CHAIN, &key(200))
                 };
                 let epochs = self.epochs();
@@ -447,7 +452,7 @@ impl World {
     }
 
     fn is_forced(&self) -> bool {
-        let intent = self.memory.ballot_state.intent;
+        let intent = self.memory.ballot_state.current_attempt;
         intent.is_some_and(|intent| intent.accepts_block_loss)
     }
 
@@ -511,7 +516,7 @@ impl World {
     pub(super) fn recover(&mut self, request: &RecoverRequest) -> Result<(), RecoveryRefusal> {
         let fresh = StartId([99; 16]);
         let granted = self.registry.grant(&self.seen(), request, fresh)?;
-        self.memory.ballot_state = granted.ballots.clone();
+        self.memory.ballot_state = granted.ballot_state.clone();
         if !granted.new_registry_starts.is_empty() {
             self.memory
                 .registry_starts
@@ -521,7 +526,7 @@ impl World {
                 .take_over_as(self.memory.registry_starts.clone());
         }
         self.registry
-            .apply(&RecoveryWrite::Ballots(granted.ballots));
+            .apply(&RecoveryWrite::Ballots(granted.ballot_state));
         self.meet_all();
         Ok(())
     }
@@ -534,7 +539,7 @@ impl World {
                 height: Height(1),
                 round: Round(round),
                 kind: VoteKind::Prevote,
-                block: Some(block),
+                block_hash: Some(block),
                 validator: public(voter),
             };
             (public(voter), key(voter).sign(&vote.sign_bytes(&CHAIN)))
@@ -543,13 +548,13 @@ impl World {
             epoch: Epoch(0),
             height: Height(1),
             round: Round(round),
-            block,
+            block_hash: block,
             signatures: (1..=self.n).map(vote).collect(),
         };
         let node = self.nodes.get_mut(&seed).expect("it is there");
-        node.lock = Some(StatedLock {
+        node.lock = Some(SealStatementLock {
             proof_of_lock: proof,
-            carried_record_epoch: None,
+            locked_block_record_epoch: None,
         });
     }
 
@@ -565,7 +570,7 @@ impl World {
         self.carried = Some(validators(&signed));
         self.lock(seed, 0, Hash([5; 32]));
         let node = self.nodes.get_mut(&seed).unwrap();
-        node.lock.as_mut().unwrap().carried_record_epoch = Some(Epoch(1));
+        node.lock.as_mut().unwrap().locked_block_record_epoch = Some(Epoch(1));
         node.locked = Some(Box::new(signed));
     }
 
@@ -588,7 +593,10 @@ impl World {
     /// A node has answered another registry, which this one does not see.
     pub(super) fn promise(&mut self, seed: u8, start: RegistryStart) {
         let node = self.nodes.get_mut(&seed).expect("it is there");
-        node.promised = Some(Ballot { start, attempt: 1 });
+        node.promised = Some(Ballot {
+            registry_start: start,
+            attempt: 1,
+        });
     }
 
     /// A process of its own on a copy of the store, or the one of before: all nodes that can be reached

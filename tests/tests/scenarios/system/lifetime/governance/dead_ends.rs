@@ -204,7 +204,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     site.operate(&format!("params set permissions={wrong:#x}"))
         .await?;
     carry(&site).await?;
-    ensure!(site.status().await?.proposals[1].state == Withdrawn);
+    ensure!(site.status().await?.governance_proposals[1].state == Withdrawn);
 
     let send = format!("{REMOTE} send --dev 0 {wrong} 1");
     let sender = right.to_string();
@@ -253,7 +253,7 @@ async fn leaving_ends_access() -> anyhow::Result<()> {
     for node in status.nodes.values() {
         let others = status.nodes.values().filter(|other| other.id != node.id);
         let peers = Vec::from_iter(
-            others.map(|other| format!("{}/p2p/{}", other.addresses[0], other.peer_id)),
+            others.map(|other| format!("{}/p2p/{}", other.p2p_addresses[0], other.peer_id)),
         )
         .join(",");
         site.shell

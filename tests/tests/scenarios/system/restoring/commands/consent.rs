@@ -91,9 +91,9 @@ pub(super) fn accept_line(world: &mut World, line: TimelineAncestry) -> anyhow::
     let base = newest_base(&line);
     let change = format!(
         "timeline {} continues above block {} of timeline {}",
-        line.current().epoch,
+        line.current().first_epoch,
         base.1,
-        base.0.epoch
+        base.0.first_epoch
     );
     site.host.note(&change);
 
@@ -106,7 +106,7 @@ pub(super) fn accept_line(world: &mut World, line: TimelineAncestry) -> anyhow::
         return Err(Law::ReceiptsStay.broken(&format!("without a restore, {evidence}")));
     };
 
-    let abandoned = Some(site.line.current().epoch.0);
+    let abandoned = Some(site.line.current().first_epoch.0);
     let names_timeline = |one: &Consent| one.request.timeline == abandoned;
     if site.newest_base == Some(base) && !site.consents.iter().any(names_timeline) {
         return Err(Law::RepeatingFinishes.broken(&format!("for the second time, {evidence}")));

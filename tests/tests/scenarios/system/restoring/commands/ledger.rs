@@ -120,7 +120,7 @@ pub(super) fn timeline_name(line: &TimelineAncestry) -> String {
     let timeline = line.current();
     format!(
         "{:08}-{}",
-        timeline.epoch.0,
+        timeline.first_epoch.0,
         hex::encode(&timeline.first_record_hash.0[..8])
     )
 }
@@ -159,7 +159,7 @@ impl NodeHead {
         };
         let mut line = TimelineAncestry::default();
         let mut bases = Vec::new();
-        for record in changes.iter().map(|change| &change.signed.record) {
+        for record in changes.iter().map(|change| &change.signed_record.record) {
             line.note_record(&chain, record);
             bases.extend(
                 record

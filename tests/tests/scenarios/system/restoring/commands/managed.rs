@@ -126,7 +126,9 @@ pub(super) async fn stop_node(world: &mut World, dice: &mut Dice) -> anyhow::Res
 /// Returns the labels of the replaced nodes whose data the registry keeps.
 pub(super) async fn kept_data(world: &World) -> Vec<String> {
     let status = world.site.host.shell.status().await;
-    let kept = status.into_iter().flat_map(|status| status.kept_data);
+    let kept = status
+        .into_iter()
+        .flat_map(|status| status.removed_nodes_kept_data);
     kept.map(|data| data.node.to_string()).collect()
 }
 
@@ -161,7 +163,7 @@ pub(super) async fn disown_second_site(world: &mut World, dice: &mut Dice) -> an
     boot_old_copy(world).await?;
     let line = format!(
         "backup disown --timeline {} --accept-data-loss",
-        timeline.epoch
+        timeline.first_epoch
     );
     let is_disowned = world.site.host.attempt(&line).await?.succeeded;
     if !keeps_running {

@@ -67,7 +67,7 @@ impl Request {
         if reads_archive && !recent.is_empty() && dice.one_in(2) {
             request.height = Some(dice.pick(recent).block_number);
         } else if reads_archive && dice.one_in(3) {
-            let later = site.line.0.iter().map(|timeline| timeline.epoch.0);
+            let later = site.line.0.iter().map(|timeline| timeline.first_epoch.0);
             request.timeline = Some(dice.pick(&Vec::from_iter(later.chain([0]))));
         }
 

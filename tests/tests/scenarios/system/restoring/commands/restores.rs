@@ -194,7 +194,7 @@ pub(super) async fn repeat(world: &mut World, dice: &mut Dice) -> anyhow::Result
     if let Some((_, base)) = world.site.newest_base
         && dice.one_in(6)
     {
-        request.timeline = Some(world.site.line.current().epoch.0);
+        request.timeline = Some(world.site.line.current().first_epoch.0);
         request.height = Some(base.0);
     }
     run(world, &request, Attention::draw(dice), dice).await

@@ -108,8 +108,10 @@ pub(super) async fn await_archive(world: &World) {
         return;
     }
     let archived = wait::until("the archiver", ARCHIVER_TIMEOUT, async || {
-        let archive = host.shell.status().await?.archive;
-        let height = archive.as_ref().and_then(|archive| archive.height);
+        let archive = host.shell.status().await?.backup_archive;
+        let height = archive
+            .as_ref()
+            .and_then(|archive| archive.newest_restorable_height);
         ensure!(height >= Some(Height(last.block_number)), "{archive:?}");
         Ok(())
     });
