@@ -11,47 +11,61 @@
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::source::sync_progress;
 use serde_json::Value;
+use tokio::sync::watch;
 
-use crate::{call::Call, gateway::Gateway, relay::Route, reply::Reply, warnings::Warning};
+use crate::{
+    call::Call,
+    relay::{Relay, Route},
+    reply::Reply,
+    warnings::Warning,
+};
 
-/// Returns whether a node is current, or was so recently that a failover may be under way.
-pub(crate) fn is_current(gateway: &Gateway) -> bool {
-    let nodes = &gateway.relay.nodes;
-    let had_current_node = nodes.all().iter().any(|node| node.was_ready());
-
-    nodes.has_current() || (had_current_node && !has_warned(gateway))
+/// The parts of a gateway that show whether it is current.
+pub(crate) struct Freshness<'a> {
+    pub(crate) relay: &'a Relay,
+    pub(crate) warnings: &'a watch::Sender<Vec<Warning>>,
 }
 
-/// The warning appears only once the time for a failover has passed.
-fn has_warned(gateway: &Gateway) -> bool {
-    gateway.warnings.borrow().contains(&Warning::NoCurrentNode)
-}
+impl Freshness<'_> {
+    /// Returns whether a node is current, or was so recently that a failover may be under way.
+    pub(crate) fn is_current(&self) -> bool {
+        let nodes = &self.relay.nodes;
+        let had_current_node = nodes.all().iter().any(|node| node.was_ready());
 
-/// Returns the result of `eth_syncing` if the gateway lacks a current node. It cannot know how far
-/// the chain has got meanwhile, so the highest block is the highest one that a node has reported.
-pub(crate) fn stalled_progress(gateway: &Gateway) -> Option<Value> {
-    if !has_warned(gateway) || is_current(gateway) {
-        return None;
+        nodes.has_current() || (had_current_node && !self.has_warned())
     }
 
-    let relay = &gateway.relay;
-    let origin = relay.client.origin().unwrap_or_default().height().0;
-    let current = relay.nodes.shown().height().max(origin);
+    /// The warning appears only once the time for a failover has passed.
+    fn has_warned(&self) -> bool {
+        self.warnings.borrow().contains(&Warning::NoCurrentNode)
+    }
 
-    let nodes = relay.nodes.all();
-    let heads = nodes.iter().map(|node| node.head().height());
-    let highest = heads.fold(current, u64::max);
-    Some(sync_progress(origin, current, highest))
-}
+    /// Returns the result of `eth_syncing` if the gateway lacks a current node. It cannot know how far
+    /// the chain has got meanwhile, so the highest block is the highest one that a node has reported.
+    pub(crate) fn stalled_progress(&self) -> Option<Value> {
+        if !self.has_warned() || self.is_current() {
+            return None;
+        }
 
-/// Answers `eth_syncing`, from a ready node if there is one.
-pub(crate) async fn answer_syncing(gateway: &Gateway, call: &Call, seen: &HeadMark) -> Reply {
-    let reply = gateway.relay.relay(&call.text, &Route::Pool, seen).await;
+        let relay = self.relay;
+        let origin = relay.client.origin().unwrap_or_default().height().0;
+        let current = relay.nodes.shown().height().max(origin);
 
-    // A node of release 0.6 answers `false` although it is cut off.
-    let claims_to_be_current = reply.value() == Some(Value::Bool(false));
-    match stalled_progress(gateway) {
-        Some(progress) if claims_to_be_current => Reply::result(call.id.as_deref(), &progress),
-        _ => reply,
+        let nodes = relay.nodes.all();
+        let heads = nodes.iter().map(|node| node.head().height());
+        let highest = heads.fold(current, u64::max);
+        Some(sync_progress(origin, current, highest))
+    }
+
+    /// Answers `eth_syncing`, from a ready node if there is one.
+    pub(crate) async fn answer_syncing(&self, call: &Call, seen: &HeadMark) -> Reply {
+        let reply = self.relay.relay(&call.text, &Route::Pool, seen).await;
+
+        // A node of release 0.6 answers `false` although it is cut off.
+        let claims_to_be_current = reply.value() == Some(Value::Bool(false));
+        match self.stalled_progress() {
+            Some(progress) if claims_to_be_current => Reply::result(call.id.as_deref(), &progress),
+            _ => reply,
+        }
     }
 }

@@ -38,7 +38,7 @@ use crate::{
     client::Client,
     config::{Config, DevAccounts},
     dev::{Accounts, Signer},
-    freshness,
+    freshness::Freshness,
     history::History,
     lookups, outbox,
     pending::{PendingFeed, PoolFilter},
@@ -216,6 +216,14 @@ impl Gateway {
             accounts: &self.accounts,
             relay: &self.relay,
         })
+    }
+
+    /// Returns the view of whether the gateway's answers are current.
+    pub(crate) fn freshness(&self) -> Freshness<'_> {
+        Freshness {
+            relay: &self.relay,
+            warnings: &self.warnings,
+        }
     }
 
     /// Returns the newest head that this gateway has shown, or that a client has seen elsewhere.
@@ -468,7 +476,7 @@ impl Gateway {
                 .await;
             }
             Kind::Syncing => {
-                return Ok(Box::pin(freshness::answer_syncing(self, call, &seen)).await);
+                return Ok(Box::pin(self.freshness().answer_syncing(call, &seen)).await);
             }
             Kind::Subscribe => {
                 let params = call.positional()?;

@@ -31,7 +31,6 @@ use tokio::time::Instant;
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::{
-    freshness,
     gateway::{BODY_TIMEOUT, Caller, Gateway, MAX_BODY_BYTES},
     nonce_cache,
     reply::Reply,
@@ -85,7 +84,7 @@ async fn ready(State(gateway): State<Gateway>) -> Response {
 }
 
 async fn current(State(gateway): State<Gateway>) -> Response {
-    if freshness::is_current(&gateway) {
+    if gateway.freshness().is_current() {
         "ok".into_response()
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "no node is current").into_response()

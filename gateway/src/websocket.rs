@@ -25,7 +25,6 @@ use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 
 use crate::{
-    freshness,
     gateway::{Caller, Gateway},
     pending::PendingTransaction,
 };
@@ -110,7 +109,7 @@ impl EventSource for Socket {
     }
 
     fn sync_progress(&self) -> Option<Value> {
-        freshness::stalled_progress(&self.gateway)
+        self.gateway.freshness().stalled_progress()
     }
 }
 

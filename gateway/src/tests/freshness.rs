@@ -1,7 +1,6 @@
 //! A gateway whose nodes answer, but are cut off from the chain.
 
 use super::*;
-use crate::freshness::{is_current, stalled_progress};
 
 async fn probe(client: &Client, path: &str) -> StatusCode {
     let response = client.http.get(format!("{}{path}", client.url)).send();
@@ -18,7 +17,10 @@ async fn a_cut_off_node_makes_the_gateway_stale_after_the_time_for_a_failover() 
     until("the node is unready", || !known_node.is_ready()).await;
     assert_eq!(probe(&client, "/currentz").await, StatusCode::OK);
 
-    until("the gateway is stale", || !is_current(&client.gateway)).await;
+    until("the gateway is stale", || {
+        !client.gateway.freshness().is_current()
+    })
+    .await;
     let current = probe(&client, "/currentz").await;
     assert_eq!(current, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(probe(&client, "/readyz").await, StatusCode::OK);
@@ -31,7 +33,7 @@ async fn a_cut_off_node_makes_the_gateway_stale_after_the_time_for_a_failover() 
     node.chain().is_alone = false;
     until("the node is ready", || known_node.is_ready()).await;
     assert_eq!(probe(&client, "/currentz").await, StatusCode::OK);
-    assert_eq!(stalled_progress(&client.gateway), None);
+    assert_eq!(client.gateway.freshness().stalled_progress(), None);
 }
 
 #[tokio::test]
@@ -66,7 +68,10 @@ async fn a_gateway_that_answers_from_cut_off_nodes_beside_a_ready_one_is_stale()
 
     let client = Client::before(&nodes.each_ref()).await;
 
-    until("the gateway is stale", || !is_current(&client.gateway)).await;
+    until("the gateway is stale", || {
+        !client.gateway.freshness().is_current()
+    })
+    .await;
     assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
 
     let progress = client.call("eth_syncing", json!([])).await;
