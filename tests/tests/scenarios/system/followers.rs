@@ -11,7 +11,7 @@
 //! | `changes` | an EVM fork, and a validator set without any of the first validators |
 //! | `access` | who is served, and the settings that a follower refuses |
 //! | `shares` | a flood at a follower of a gas-free chain, beside its other clients |
-//! | `stale` | a follower that has lost its upstream, and the gateway before it |
+//! | `stale` | a follower or validator that is cut off, and the gateway before it |
 //! | `slow_lines` | catching up over 1 Mbit/s, also as an observer, and an upstream that drips |
 //! | `republishing` | the warning of a follower or gateway that serves a private chain without a token |
 //! | `outbound` | `OUTBOUND_PROXY`, also for an old node |

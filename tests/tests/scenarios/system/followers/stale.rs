@@ -1,4 +1,4 @@
-//! A follower that has lost its upstream does not look current, and neither does its gateway.
+//! A follower or validator that is cut off does not look current, and neither does its gateway.
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::{JsonRpc, quantity};
@@ -10,31 +10,38 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
+use futures::{SinkExt, StreamExt};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async, tungstenite::Message};
 
 use super::start_chain;
 
 const WARNING: &str = "no_current_node";
 
-/// A member's follower, and a gateway that has no other node.
+/// A member's node, and a gateway that has no other node.
 struct Site {
-    follower: Follower,
+    node: JsonRpc,
     gateway: JsonRpc,
     http: reqwest::Client,
 }
 
 impl Site {
-    async fn start(cluster: &mut Cluster, follower: Follower) -> anyhow::Result<Self> {
+    async fn of_follower(cluster: &mut Cluster, follower: Follower) -> anyhow::Result<Self> {
         let genesis = genesis_hash(&cluster.rpc("node1")?).await?;
         let follower = follower.with("GENESIS_HASH", genesis).started(cluster)?;
         follower.wait_ready().await?;
 
-        let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", follower.url())];
+        Self::of_node(cluster, follower.client().clone()).await
+    }
+
+    async fn of_node(cluster: &mut Cluster, node: JsonRpc) -> anyhow::Result<Self> {
+        let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", node.url())];
         let gateway = cluster.start_gateway_with(free_port()?, &settings).await?;
         let http = axolotl_service::http_client::builder();
         let site = Self {
-            follower,
+            node,
             gateway,
             http: http.no_proxy().timeout(CALL).build()?,
         };
@@ -62,7 +69,7 @@ impl Site {
     async fn wait_current(&self) -> anyhow::Result<()> {
         wait::until("the site to be current", START, async || {
             ensure!(!self.warns().await?, "the gateway warns");
-            for server in [self.follower.client(), &self.gateway] {
+            for server in [&self.node, &self.gateway] {
                 let syncing = server.call("eth_syncing", json!([])).await?;
                 ensure!(syncing == false, "{}: {syncing}", server.url());
             }
@@ -84,7 +91,7 @@ impl Site {
         self.expect_probe("/readyz", StatusCode::OK).await?;
 
         let head = Some(self.gateway.block_number().await?);
-        for server in [self.follower.client(), &self.gateway] {
+        for server in [&self.node, &self.gateway] {
             let syncing = server.call("eth_syncing", json!([])).await?;
             let has_geths_form = syncing["startingBlock"] == "0x0"
                 && quantity(&syncing["currentBlock"]) == head
@@ -93,6 +100,69 @@ impl Site {
         }
         Ok(())
     }
+}
+
+/// A subscription to `syncing`.
+struct SyncReports(WebSocketStream<MaybeTlsStream<TcpStream>>);
+
+impl SyncReports {
+    async fn open(server: &JsonRpc) -> anyhow::Result<Self> {
+        let url = server.url().replace("http://", "ws://");
+        let (mut socket, _) = Box::pin(connect_async(url)).await?;
+        let call =
+            json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_subscribe", "params": ["syncing"] });
+        socket.send(Message::text(call.to_string())).await?;
+
+        let mut reports = Self(socket);
+        let answer = reports.next_message().await?;
+        ensure!(answer["result"].is_string(), "{answer}");
+        Ok(reports)
+    }
+
+    async fn next_message(&mut self) -> anyhow::Result<Value> {
+        loop {
+            let message = timeout(START, self.0.next()).await.context("no message")?;
+            if let Message::Text(text) = message.context("the socket was closed")?? {
+                return Ok(serde_json::from_str(&text)?);
+            }
+        }
+    }
+
+    async fn next(&mut self) -> anyhow::Result<Value> {
+        Ok(self.next_message().await?["params"]["result"].take())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_without_a_quorum_makes_the_site_stale_and_subscribers_learn_it()
+-> anyhow::Result<()> {
+    let mut cluster = start_chain(2).await?;
+    let validator = cluster.rpc("node1")?;
+    let site = Site::of_node(&mut cluster, validator).await?;
+    let mut subscriptions = [
+        SyncReports::open(&site.node).await?,
+        SyncReports::open(&site.gateway).await?,
+    ];
+
+    // The registry would recover the chain.
+    cluster.kill_registry().await?;
+    cluster.pause("node2")?;
+    site.wait_stale().await?;
+    for reports in &mut subscriptions {
+        let report = reports.next().await?;
+        ensure!(report["syncing"] == true, "{report}");
+    }
+
+    cluster.resume("node2")?;
+    site.wait_current().await?;
+    for reports in &mut subscriptions {
+        let report = reports.next().await?;
+        ensure!(report == false, "{report}");
+    }
+
+    cluster.restart_registry().await?;
+    cluster.wait_healthy(2, START).await?;
+    cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +180,7 @@ async fn a_revoked_token_or_a_silent_upstream_makes_the_site_stale() -> anyhow::
     let url = credentials.follower_url(upstream.rpc);
     let follower = Follower::new(&cluster, "follower", &[&url])?
         .with("FOLLOW_CA_FILE", credentials.certificate());
-    let site = Site::start(&mut cluster, follower).await?;
+    let site = Site::of_follower(&mut cluster, follower).await?;
 
     credentials.revoke_followers()?;
     site.wait_stale().await?;
@@ -139,7 +209,7 @@ async fn a_failover_and_the_pauses_of_an_idle_chain_leave_the_site_current() -> 
         .started(&mut cluster)?;
     primary.wait_ready().await?;
     let follower = Follower::new(&cluster, "follower", &[primary.url(), node.url()])?;
-    let site = Site::start(&mut cluster, follower).await?;
+    let site = Site::of_follower(&mut cluster, follower).await?;
 
     primary.kill().await?;
     let last = node.block_number().await? + 2;
