@@ -24,7 +24,10 @@ use axolotl_service::{
 };
 use axolotl_shares::ClientPath;
 use axum::{
-    http::HeaderMap,
+    http::{
+        HeaderMap,
+        header::{ACCEPT_ENCODING, USER_AGENT},
+    },
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -197,10 +200,13 @@ impl Embedded {
     }
 }
 
-/// Returns whether the sender of these headers may cache nonces. A gateway names a head and no user
-/// agent. It holds receipts back itself, and only from those of its clients that need it.
+/// Returns whether the sender of these headers may cache nonces. A gateway holds receipts back
+/// itself, and only from those of its clients that need it.
 fn may_cache_nonces(headers: &HeaderMap) -> bool {
-    let is_gateway = headers.contains_key(HEAD_HEADER) && !headers.contains_key("user-agent");
+    // An ethers script may carry the head too, and names no user agent. But it accepts gzip.
+    let is_gateway = headers.contains_key(HEAD_HEADER)
+        && !headers.contains_key(USER_AGENT)
+        && !headers.contains_key(ACCEPT_ENCODING);
     !is_gateway && nonce_cache::may_cache(headers)
 }
 

@@ -24,7 +24,7 @@ mod old_node;
 pub(crate) mod plan;
 mod ranges;
 
-use std::{pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
@@ -50,6 +50,10 @@ use crate::{
     reply::{Refused, Reply},
     warnings::HistoryFault,
 };
+
+/// How long an upstream counts as having the old chain's last block. The gateway at the end of the
+/// line checks the old node for each call. If each tier did too, it would double that node's load.
+const UPSTREAM_CHECK_TTL: Duration = Duration::from_secs(1);
 
 /// The blocks below the origin.
 pub(crate) struct History {
@@ -79,7 +83,7 @@ impl History {
         let endpoint = OldEndpoint::named(config, trust)?;
         let endpoints = Arc::new(move || vec![endpoint.clone()]);
         Ok(Self {
-            old: OldNode::new(endpoints, limits.clone()),
+            old: OldNode::new(endpoints, limits.clone(), Duration::ZERO),
             limits,
             failed: Notify::new(),
             is_of_upstreams: false,
@@ -95,7 +99,7 @@ impl History {
     ) -> Self {
         let limits = Limits::new(max_answer_bytes, max_logs, connections);
         Self {
-            old: OldNode::new(upstreams, limits.clone()),
+            old: OldNode::new(upstreams, limits.clone(), UPSTREAM_CHECK_TTL),
             limits,
             failed: Notify::new(),
             is_of_upstreams: true,
@@ -189,7 +193,7 @@ impl History {
         key: Key,
         seen: &HeadMark,
     ) -> Result<Option<Found<'_>>, Refused> {
-        if lookup::is_known(relay, key, seen).await {
+        if lookup::is_known(relay, key, &call.method, seen).await {
             return Ok(None);
         }
         let in_old_chain = pin!(self.find(relay, call, key));
@@ -218,8 +222,8 @@ impl History {
             if let Some(height) = result.block_number() {
                 return Ok((height <= old.last).then_some(Found::Result(result)));
             }
-            // Only the lookup shows whether a missing receipt is a gap.
-            if is_transaction && result.is_null() {
+            // Only the lookup shows whether a missing receipt is a gap. An upstream has made it.
+            if (is_transaction || self.is_of_upstreams) && result.is_null() {
                 return Ok(None);
             }
         }

@@ -24,15 +24,15 @@ use crate::{
 /// every node.
 const FAN_OUT_DELAY: Duration = Duration::from_millis(20);
 
-/// Returns the calls that find a hash. In this order they also find a transaction that is dropped between them.
-fn lookups(key: Key) -> Vec<Bytes> {
-    let (methods, hash): (&[&str], _) = match key {
+/// Returns the methods and calls that find a hash. In this order they also find a transaction that is dropped between them.
+fn lookups(key: Key) -> Vec<(&'static str, Bytes)> {
+    let (methods, hash): (&[&'static str], _) = match key {
         Key::Block(hash) => (&["eth_getHeaderByHash"], hash),
         Key::Transaction(hash) => (&["eth_getTransactionByHash", "txpool_dropped"], hash),
     };
     methods
         .iter()
-        .map(|method| request("1", method, &json!([hash])))
+        .map(|method| (*method, request("1", method, &json!([hash]))))
         .collect()
 }
 
@@ -44,15 +44,15 @@ async fn is_found(reply: Reply) -> bool {
         .is_ok_and(|reply| !reply.is_null())
 }
 
-/// Returns whether this gateway or one node knows a hash.
-pub(super) async fn is_known(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
+/// Returns whether this gateway or one node knows a hash, which the method `tried` has not found.
+pub(super) async fn is_known(relay: &Relay, key: Key, tried: &str, seen: &HeadMark) -> bool {
     if let Key::Transaction(hash) = key
         && relay.sent().sent_at(Instant::now(), &hash).is_some()
     {
         return true;
     }
-    for lookup in lookups(key) {
-        if is_found(relay.relay(&lookup, &Route::Pool, seen).await).await {
+    for (method, lookup) in lookups(key) {
+        if method != tried && is_found(relay.relay(&lookup, &Route::Pool, seen).await).await {
             return true;
         }
     }
@@ -61,7 +61,8 @@ pub(super) async fn is_known(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
 
 /// Returns whether any pool holds or has dropped a transaction. One from another gateway may not have spread yet.
 pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
-    if matches!(key, Key::Block(_)) {
+    // A follower has only the pool of its upstream, which `is_known` has asked.
+    if matches!(key, Key::Block(_)) || relay.local.is_some() {
         return false;
     }
     sleep(FAN_OUT_DELAY).await;
@@ -73,7 +74,7 @@ pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> 
 }
 
 async fn is_known_at(relay: &Relay, node: Arc<Node>, key: Key, seen: &HeadMark) -> bool {
-    for lookup in lookups(key) {
+    for (_, lookup) in lookups(key) {
         if let Ok(reply) = relay.call(&node, &lookup, seen).await
             && is_found(reply).await
         {

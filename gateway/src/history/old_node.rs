@@ -6,7 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use alloy_primitives::{B256, U64};
@@ -16,6 +16,7 @@ use axolotl_service::{
     outbound::Route,
     url_secrets::Secrets,
 };
+use parking_lot::Mutex;
 use reqwest::{
     StatusCode,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
@@ -86,6 +87,10 @@ pub(super) struct OldNode {
     limits: Limits,
     /// The parent of this chain's genesis block.
     last: OnceCell<BlockId>,
+    /// The URL of the server that last showed that block, and when.
+    last_check: Mutex<Option<(String, Instant)>>,
+    /// How long that server is not checked again.
+    check_ttl: Duration,
     calls: Semaphore,
     /// Whether the last probe timed out. Calls then fail at once.
     is_hung: AtomicBool,
@@ -117,11 +122,13 @@ impl OldEndpoint {
 }
 
 impl OldNode {
-    pub(super) fn new(endpoints: OldEndpoints, limits: Limits) -> Self {
+    pub(super) fn new(endpoints: OldEndpoints, limits: Limits, check_ttl: Duration) -> Self {
         Self {
             endpoints,
             limits,
             last: OnceCell::new(),
+            last_check: Mutex::default(),
+            check_ttl,
             calls: Semaphore::new(MAX_CALLS),
             is_hung: AtomicBool::new(false),
         }
@@ -254,19 +261,29 @@ pub(super) struct Session<'a> {
 impl Session<'_> {
     /// Checks that the server's block at the last height is the one that this chain continues.
     async fn check_last_block(&self, expected: B256) -> Result<(), HistoryFault> {
+        let is_recent = |(url, at): &(String, Instant)| {
+            *url == self.endpoint.url && at.elapsed() < self.node.check_ttl
+        };
+        if self.node.last_check.lock().as_ref().is_some_and(is_recent) {
+            return Ok(());
+        }
+
         let height = self.last;
         let block: Option<BlockId> = self
             .ask("eth_getBlockByNumber", &json!([U64::from(height), false]))
             .await?;
 
-        match block.ok_or(HistoryFault::Lacks(height))?.hash {
-            found if found == expected => Ok(()),
-            found => Err(HistoryFault::OtherChain {
+        let found = block.ok_or(HistoryFault::Lacks(height))?.hash;
+        if found != expected {
+            return Err(HistoryFault::OtherChain {
                 height,
                 found,
                 expected,
-            }),
+            });
         }
+
+        *self.node.last_check.lock() = Some((self.endpoint.url.clone(), Instant::now()));
+        Ok(())
     }
 
     /// Makes a client's call. The inner error is about the call, such as a revert or an answer that is too large.

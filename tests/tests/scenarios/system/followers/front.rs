@@ -9,7 +9,7 @@ use axolotl_client::{
     accounts::{Account, Signed},
     json_rpc::{JsonRpc, RpcError},
 };
-use axolotl_common::genesis::DEV_CHAIN_ID;
+use axolotl_common::{genesis::DEV_CHAIN_ID, head_mark::HEAD_HEADER};
 use axolotl_tests::{
     Cluster, Timers,
     cluster::{CALL, START},
@@ -18,6 +18,7 @@ use axolotl_tests::{
     load::FEES,
     wait,
 };
+use reqwest::header::{HeaderMap, HeaderName};
 use serde_json::{Value, json};
 
 use super::{start_chain, timing};
@@ -67,10 +68,14 @@ async fn ensure_not_held(
     Ok(())
 }
 
-/// Polls for a receipt as a client with this user agent. Any error ends the wait.
-async fn await_receipt(url: &str, user_agent: &str, hash: B256) -> anyhow::Result<()> {
+/// Polls for a receipt as a client that sends these headers. Any error ends the wait.
+async fn await_receipt(url: &str, headers: &[(&str, &str)], hash: B256) -> anyhow::Result<()> {
+    let mut header_map = HeaderMap::new();
+    for (name, value) in headers {
+        header_map.insert(name.parse::<HeaderName>()?, value.parse()?);
+    }
     let http = axolotl_service::http_client::builder();
-    let http = http.no_proxy().user_agent(user_agent);
+    let http = http.no_proxy().default_headers(header_map);
     let http = http.timeout(LONG_DELAY + CALL).build()?;
     let method = "eth_getTransactionReceipt";
     let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": [hash] });
@@ -83,6 +88,24 @@ async fn await_receipt(url: &str, user_agent: &str, hash: B256) -> anyhow::Resul
     .await?;
     ensure!(answer["result"]["status"] == "0x1", "{answer}");
     Ok(())
+}
+
+/// Returns how many calls reach the old chain when a client looks up some unknown transactions.
+async fn cost_of_unknown_hashes(
+    cluster: &Cluster,
+    history_url: &str,
+    entry_point: &JsonRpc,
+) -> anyhow::Result<u64> {
+    let calls_so_far = || cluster.metric_at(history_url, "axolotl_gateway_requests_total");
+    let before = calls_so_far().await?;
+
+    for method in ["eth_getTransactionReceipt", "eth_getTransactionByHash"] {
+        for hash in (1..=10).map(B256::repeat_byte) {
+            let found = entry_point.by_hash(method, hash).await?;
+            ensure!(found.is_none(), "{method}: {found:?}");
+        }
+    }
+    Ok(calls_so_far().await? - before)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,6 +122,15 @@ async fn without_history_url_two_tiers_serve_the_old_history_of_their_gateway() 
     for follower in &followers {
         moved.check_at(follower.client()).await?;
     }
+
+    // Each tier asks twice for a hash: for a pending transaction, and for an old one.
+    let cluster = moved.cluster();
+    let direct = cost_of_unknown_hashes(cluster, &history_url, &gateway).await?;
+    let relayed = cost_of_unknown_hashes(cluster, &history_url, followers[1].client()).await?;
+    ensure!(
+        relayed <= 6 * direct,
+        "the old node got {direct} calls through the gateway, and {relayed} through two tiers"
+    );
 
     moved.stop_old_node().await?;
     for (method, params, _) in &moved.recorded {
@@ -131,8 +163,8 @@ async fn without_any_old_node_an_unknown_hash_gets_an_error_but_a_new_transactio
 
     let first = transfer(&sender, 0);
     follower.send_raw(&first.raw).await?;
-    await_receipt(second.url(), "wallet", first.hash).await?;
-    await_receipt(second.url(), "wallet", waiting.hash).await?;
+    await_receipt(second.url(), &[], first.hash).await?;
+    await_receipt(second.url(), &[], waiting.hash).await?;
     cluster.finish().await
 }
 
@@ -168,14 +200,24 @@ async fn receipt_delay_holds_a_receipt_back_only_from_a_client_that_may_cache_it
     let signed = transfer(&sender, nonce);
     follower.client().send_raw(&signed.raw).await?;
 
-    await_receipt(follower.url(), "web3.py/7.13.0", signed.hash).await?;
-    let uncached = read_at.elapsed();
-    await_receipt(follower.url(), "Mozilla/5.0", signed.hash).await?;
-    let cached = read_at.elapsed();
+    let url = follower.url();
+    let time_for = async |headers: &[(&str, &str)]| {
+        await_receipt(url, headers, signed.hash).await?;
+        anyhow::Ok(read_at.elapsed())
+    };
+    let head = (HEAD_HEADER, "00000000.0.0");
+    let ethers_with_head = [head, ("accept-encoding", "gzip")];
+    let gateway = [head];
+    let (web3, gateway, browser, ethers) = tokio::try_join!(
+        time_for(&[("user-agent", "web3.py/7.13.0")]),
+        time_for(&gateway),
+        time_for(&[("user-agent", "Mozilla/5.0")]),
+        time_for(&ethers_with_head),
+    )?;
 
     ensure!(
-        uncached < LONG_DELAY && cached >= LONG_DELAY,
-        "web3.py waited {uncached:?}, and a browser {cached:?}"
+        web3.max(gateway) < LONG_DELAY && browser.min(ethers) >= LONG_DELAY,
+        "web3.py waited {web3:?}, a gateway {gateway:?}, a browser {browser:?}, and ethers {ethers:?}"
     );
     cluster.finish().await
 }

@@ -6,6 +6,7 @@
 //! holds the list of the differences that remain.
 
 mod entry_points;
+mod timed;
 mod wallet;
 
 use std::{fs, time::Duration};
