@@ -21,7 +21,7 @@ use axolotl_service::telemetry::LogThrottle;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use self::plan::{Chunk, Load, Miss, Planner};
+use self::plan::{Chunk, FetchTiming, Load, Miss, Planner};
 use crate::node::Node;
 
 /// Interval at which it is checked whether blocks are missing.
@@ -131,23 +131,27 @@ async fn round(
     min_speed: &mut MinSpeed,
 ) -> anyhow::Result<(Duration, Backfill)> {
     let speed_per_source = min_speed.shared_by(chunks.len() as u64);
-    let fetches = chunks.iter().map(|chunk| {
+    let fetches = chunks.iter().map(|chunk| async move {
+        let started_at = Instant::now();
         let requests = fetch::chunk(&node.chain, &node.sources, chunk);
-        require_speed(&*chunk.source, speed_per_source, requests)
+        let outcome = require_speed(&*chunk.source, speed_per_source, requests)
+            .await
+            .unwrap_or(Err(Miss::TooSlow));
+        let timing = FetchTiming::new(&outcome, started_at.elapsed());
+        (outcome, timing)
     });
-    let outcomes = join_all(fetches).await;
+    let (outcomes, timings): (Vec<_>, Vec<_>) = join_all(fetches).await.into_iter().unzip();
+    planner.compare_speeds(chunks, &timings, Instant::now());
 
     // If a source was too slow and no other did better, the cause may be this node's own line.
-    let was_any_too_slow = outcomes
-        .iter()
-        .any(|outcome| matches!(outcome, Err(Miss::TooSlow)));
+    let was_any_too_slow = outcomes.iter().any(|outcome| matches!(outcome, Err(Miss::TooSlow)));
     if was_any_too_slow && outcomes.iter().all(Result::is_err) {
         *min_speed = min_speed.lowered();
     }
 
     let mut arrived: Vec<Vec<UnverifiedBlock>> = Vec::new();
     for (index, (chunk, outcome)) in chunks.iter().zip(outcomes).enumerate() {
-        match outcome.unwrap_or(Err(Miss::NoAnswer)) {
+        match outcome {
             Ok(blocks) if arrived.len() == index => {
                 planner.arrived(chunk, &blocks);
                 arrived.push(blocks);

@@ -321,13 +321,14 @@ impl SyncResponse {
     }
 
     /// Returns the items, of which `most` were asked for. The whole answer took `transferred_bytes`.
-    pub(crate) fn into_items(
-        self,
-        most: usize,
-        transferred_bytes: usize,
-    ) -> Result<Vec<Bytes>, WireError> {
+    pub(crate) fn into_items(self, most: usize, transferred_bytes: usize) -> Result<Vec<Bytes>, WireError> {
         bounded("count of blocks", self.blocks.len(), most)?;
-        Ok(self.blocks.into_iter().map(|wire| wire.block).collect())
+        let items: Vec<Bytes> = self.blocks.into_iter().map(|wire| wire.block).collect();
+
+        let content_bytes = items.iter().map(|item| item.len()).sum();
+        let max_bytes = super::speed::max_transferred_bytes(content_bytes);
+        bounded("size with padding", transferred_bytes, max_bytes)?;
+        Ok(items)
     }
 }
 

@@ -494,7 +494,7 @@ impl Network {
     ) -> Result<Vec<SyncBlock>, RequestError> {
         let count = request.count.min(MAX_SYNC_BLOCKS as u32);
         let request = SyncRequest { count, ..request };
-        let response = self.request_sync(peer, request, SYNC_SPEED).await?;
+        let (response, _) = self.request_sync(peer, request, SYNC_SPEED).await?;
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
             self.report(peer, Fault::Garbage);
             RequestError::from(error)
@@ -580,20 +580,19 @@ impl Network {
     ) -> Result<Vec<Bytes>, RequestError> {
         let most = request.items() as usize;
         let (response, transferred_bytes) = self.request_sync(peer, request, speed).await?;
-        response
-            .into_items(most, transferred_bytes)
-            .map_err(|error| {
-                self.report(peer, Fault::Oversized);
-                RequestError::from(error)
-            })
+        response.into_items(most, transferred_bytes).map_err(|error| {
+            self.report(peer, Fault::Oversized);
+            RequestError::from(error)
+        })
     }
 
+    /// Returns the answer to a request, and the number of bytes in which it arrived.
     async fn request_sync(
         &self,
         peer: PublicKey,
         request: SyncRequest,
         speed: MinSpeed,
-    ) -> Result<SyncResponse, RequestError> {
+    ) -> Result<(SyncResponse, usize), RequestError> {
         let received = ByteCounter::default();
         let transfer = Transfer {
             counters: vec![received.clone(), self.answer_bytes.clone()],
@@ -619,7 +618,8 @@ impl Network {
                 return Err(RequestError::Timeout);
             }
         };
-        response.map_err(|_| RequestError::Ended)?
+        let response = response.map_err(|_| RequestError::Ended)??;
+        Ok((response, received.total() as usize))
     }
 
     /// Exchanges the status with a peer now.

@@ -28,6 +28,8 @@ const FLOOR_BYTES_PER_SECOND: u64 = 4 << 10;
 /// Factor by which [`MinSpeed::lowered`] reduces a speed. Two steps lead from the preferred speed
 /// to the floor.
 const LOWERING_FACTOR: u64 = 4;
+/// Room for the encoding around the contents of an answer, such as 512 empty items in CBOR.
+const MAX_FRAMING_BYTES: usize = 16 << 10;
 /// Shortest interval between two warnings about slow transfers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -179,6 +181,12 @@ impl MinSpeed {
             self.check(bytes)?;
         }
     }
+}
+
+/// Returns how many bytes an answer with this much content may take to transfer. Bytes count
+/// towards a speed before they are decoded, so a source could otherwise keep any speed with padding.
+pub fn max_transferred_bytes(content_bytes: usize) -> usize {
+    2 * content_bytes + MAX_FRAMING_BYTES
 }
 
 /// Logs that an answer is still arriving after a whole period. Silence has other causes, which the

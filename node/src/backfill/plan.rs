@@ -28,6 +28,12 @@ const REST_AFTER_WRONG: Duration = Duration::from_secs(10);
 /// Receipts count as lost when no source has given them for so long. Others may be away for a moment, or the registry may be
 /// starting a reader.
 const LOST_AFTER: Duration = Duration::from_secs(60);
+/// A source is slow if it holds up a round for this long, and another one is this many times as fast.
+const SLOW_CHUNK_TIME: Duration = Duration::from_secs(2);
+const SLOW_FACTOR: f64 = 4.0;
+/// Time for which a slow source is passed over. A round lasts as long as its slowest chunk, so each
+/// new trial can cost a minute or two.
+const SLOW_SOURCE_TTL: Duration = Duration::from_secs(10 * 60);
 
 /// Whether clients use the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +61,8 @@ impl Chunk {
 pub(super) enum Miss {
     /// A request has no answer.
     NoAnswer,
+    /// The answers did not keep the minimum speed.
+    TooSlow,
     /// The source lacks this block.
     NoBlock(Height),
     /// The source lacks the receipts of this block.
@@ -63,6 +71,27 @@ pub(super) enum Miss {
     TooLarge(u64),
     /// A block is not that of this chain.
     Wrong,
+}
+
+/// How fast a chunk was fetched.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchTiming {
+    /// Size of the chunk, or 0 if it did not arrive.
+    bytes: usize,
+    duration: Duration,
+}
+
+impl FetchTiming {
+    pub(super) fn new(outcome: &Result<Vec<UnverifiedBlock>, Miss>, duration: Duration) -> Self {
+        Self {
+            bytes: outcome.as_deref().map_or(0, total_bytes),
+            duration,
+        }
+    }
+
+    fn bytes_per_second(&self) -> f64 {
+        self.bytes as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
+    }
 }
 
 /// What is known of a source that has failed.
@@ -85,7 +114,7 @@ impl Record {
                 self.most.min(last - gap.0)
             }
             Miss::NoBlock(_) | Miss::NoReceipts(_) | Miss::TooLarge(_) => self.most,
-            Miss::NoAnswer | Miss::Wrong => 0,
+            Miss::NoAnswer | Miss::TooSlow | Miss::Wrong => 0,
         }
     }
 }
@@ -100,6 +129,8 @@ pub(super) struct Planner {
     turn: usize,
     /// By the name of the source.
     records: BTreeMap<String, Record>,
+    /// Until when a source counts as slow, by its name.
+    slow_until: BTreeMap<String, Instant>,
     /// When the sources first lacked the receipts of the next block.
     without_receipts: Option<Instant>,
 }
@@ -111,6 +142,7 @@ impl Planner {
             rate,
             turn,
             records: BTreeMap::new(),
+            slow_until: BTreeMap::new(),
             without_receipts: None,
         }
     }
@@ -138,12 +170,24 @@ impl Planner {
         now: Instant,
     ) -> Vec<Chunk> {
         self.turn += 1;
-        let chunks = self.chunks(&wanted, offers, load, true, now);
-        if !chunks.is_empty() {
-            return chunks;
+        self.slow_until.retain(|_, until| now < *until);
+
+        // Slow peers and stored history are asked only if no other peer can give the next block.
+        let all_offers = Vec::from_iter(offers);
+        let mut fast_peers = all_offers.clone();
+        fast_peers.retain(|offer| {
+            let is_slow = self.slow_until.contains_key(&offer.source.to_string());
+            offer.source.peer().is_some() && !is_slow
+        });
+        for offers in [&fast_peers, &all_offers] {
+            let chunks = self.chunks(&wanted, offers, load, true, now);
+            if !chunks.is_empty() {
+                return chunks;
+            }
         }
+
         // Older blocks must not wait for ever. Repair goes on asking for these receipts.
-        let mut chunks = self.chunks(&wanted, offers, load, false, now);
+        let mut chunks = self.chunks(&wanted, &all_offers, load, false, now);
         let is_lost =
             !chunks.is_empty() && now - *self.without_receipts.get_or_insert(now) >= LOST_AFTER;
         chunks.truncate(usize::from(is_lost));
@@ -153,7 +197,7 @@ impl Planner {
     fn chunks(
         &self,
         wanted: &RangeInclusive<u64>,
-        offers: &[SourceWithBlocks],
+        offers: &[&SourceWithBlocks],
         load: Load,
         needs_receipts: bool,
         now: Instant,
@@ -174,7 +218,7 @@ impl Planner {
                 needs_receipts,
             })
         };
-        let mut unused = Vec::from_iter(offers);
+        let mut unused = offers.to_vec();
         unused.rotate_left(self.turn % offers.len().max(1));
         // Stored history passes through the registry, so it is asked only for what no peer gives.
         unused.sort_by_key(|offer| offer.source.peer().is_none());
@@ -196,12 +240,7 @@ impl Planner {
 
     /// Finds the slow sources among those of one round. Only a comparison can, because this node's
     /// own line may be slow.
-    pub(super) fn compare_speeds(
-        &mut self,
-        chunks: &[Chunk],
-        timings: &[FetchTiming],
-        now: Instant,
-    ) {
+    pub(super) fn compare_speeds(&mut self, chunks: &[Chunk], timings: &[FetchTiming], now: Instant) {
         let speeds = timings.iter().map(FetchTiming::bytes_per_second);
         let best_speed = speeds.fold(0.0, f64::max);
 
@@ -218,10 +257,7 @@ impl Planner {
 
     /// Sizes the next chunks by one that has arrived.
     pub(super) fn arrived(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
-        let size = |one: &UnverifiedBlock| {
-            one.block.len() + one.proof.size() + one.receipts.as_ref().map_or(0, |all| all.len())
-        };
-        let bytes = blocks.iter().map(size).sum::<usize>().max(1) as u64;
+        let bytes = total_bytes(blocks).max(1) as u64;
         let fitting = chunk.count() * CHUNK_BYTES / bytes;
         self.chunk_blocks = fitting
             .min(GROWTH * self.chunk_blocks)
@@ -239,7 +275,7 @@ impl Planner {
                 self.chunk_blocks = (fetched.min(chunk.count()) / GROWTH).max(1);
                 return;
             }
-            Miss::NoAnswer => (REST, u64::MAX),
+            Miss::NoAnswer | Miss::TooSlow => (REST, u64::MAX),
             Miss::Wrong => (REST_AFTER_WRONG, u64::MAX),
             Miss::NoBlock(_) | Miss::NoReceipts(_) => (REST, chunk.count().div_ceil(2)),
         };
@@ -247,6 +283,13 @@ impl Planner {
         self.records
             .insert(chunk.source.to_string(), Record { miss, until, most });
     }
+}
+
+fn total_bytes(blocks: &[UnverifiedBlock]) -> usize {
+    let size = |one: &UnverifiedBlock| {
+        one.block.len() + one.proof.size() + one.receipts.as_ref().map_or(0, |all| all.len())
+    };
+    blocks.iter().map(size).sum()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use axolotl_common::{Hash, PublicKey};
 use axolotl_gateway::OldEndpoint;
 use axolotl_network::{
     limits::{MAX_SYNC_RESPONSE_BYTES, SYNC_STREAM_TIMEOUT},
-    speed::{ByteCounter, MinSpeed, TooSlow},
+    speed::{ByteCounter, MinSpeed, TooSlow, max_transferred_bytes},
 };
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
@@ -298,6 +298,9 @@ impl Endpoint {
         let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
         let result = self.outcome(response).map_err(Trouble::Refused)?;
         let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;
+        if body.len() > max_transferred_bytes(text.len()) {
+            return Err(Trouble::TooLarge);
+        }
         protocol::bytes_of(&text).ok_or(Trouble::Malformed)
     }
 

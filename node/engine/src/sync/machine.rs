@@ -155,6 +155,8 @@ struct SyncPeer {
     open_requests: usize,
     /// Limit on the blocks that one request asks of the peer.
     max_request_blocks: u64,
+    /// Speed of the peer's last answer. `u64::MAX` before the first, so that every peer gets a try.
+    bytes_per_second: u64,
     /// Number of the peer's failures. Each of its batches that proves valid removes one.
     failure_count: u32,
     backoff_until: Duration,
@@ -169,6 +171,7 @@ impl SyncPeer {
             reported_height: 0,
             open_requests: 0,
             max_request_blocks: MAX_RANGE_BLOCKS,
+            bytes_per_second: u64::MAX,
             failure_count: 0,
             backoff_until: Duration::ZERO,
             considered_slow_until: Duration::ZERO,
@@ -572,22 +575,30 @@ impl SyncMachine {
             return;
         }
 
-        // The hedge has won, so the first peer is the cause of the wait.
+        // The hedge has won, so the first peer counts as the cause of the wait. In case the hedge
+        // won only by being short, that peer's next requests shrink until they are not overdue.
         if hedge.is_some() {
             self.close_request(first_height);
             self.back_off(now, &request.peer);
             if let Some(peer) = self.peers.get_mut(&request.peer) {
                 peer.considered_slow_until = now + SLOW_PEER_TTL;
+                peer.resize_requests(now - request.sent_at, request.block_count);
             }
         }
-        self.resize_requests(now, hedge.unwrap_or(request), block_count);
+
+        let bytes = total_bytes(&blocks);
+        if let Some(peer) = self.peers.get_mut(&sender) {
+            let duration = now - hedge.unwrap_or(request).sent_at;
+            peer.resize_requests(duration, block_count);
+            peer.bytes_per_second = (bytes as f64 / duration.as_secs_f64()) as u64;
+        }
 
         let last_received = first_height + block_count - 1;
         let received = SyncRange {
             last_height: last_received,
             stage: RangeStage::Received {
                 peer: sender,
-                bytes: total_bytes(&blocks),
+                bytes,
                 gas: total_gas(&blocks),
                 blocks,
             },
@@ -613,15 +624,12 @@ impl SyncMachine {
             self.back_off(now, &request.peer);
 
             // A quick failure says nothing about the speed of the line.
-            if now - request.sent_at >= OVERDUE_AGE {
-                self.resize_requests(now, request, request.block_count);
+            let duration = now - request.sent_at;
+            if duration >= OVERDUE_AGE
+                && let Some(peer) = self.peers.get_mut(&request.peer)
+            {
+                peer.resize_requests(duration, request.block_count);
             }
-        }
-    }
-
-    fn resize_requests(&mut self, now: Duration, request: OpenRequest, block_count: u64) {
-        if let Some(peer) = self.peers.get_mut(&request.peer) {
-            peer.resize_requests(now - request.sent_at, block_count);
         }
     }
 
@@ -1073,7 +1081,7 @@ fn peers_to_pass_over(
 }
 
 /// Returns the best peer to ask for a range. Peers that have the whole range are preferred, then
-/// those with fewer open requests, then those with fewer failures, and then the faster ones.
+/// those with fewer open requests, then those with fewer strikes, and then the faster ones.
 ///
 /// A peer that answers each request with a single block is never overdue. Without the last rule, it
 /// could get the rest of its range again and again.
@@ -1089,13 +1097,7 @@ fn best_peer(
         .filter(|(key, peer)| peer.can_serve(now, first_height) && !excluded.contains(*key))
         .min_by_key(|(key, peer)| {
             let lacks_end_of_range = peer.reported_height < last_height;
-            (
-                lacks_end_of_range,
-                peer.open_requests,
-                peer.failure_count,
-                Reverse(peer.bytes_per_second),
-                **key,
-            )
+            (lacks_end_of_range, peer.open_requests, peer.failure_count, Reverse(peer.bytes_per_second), **key)
         })
         .map(|(key, _)| *key)
 }

@@ -1,6 +1,7 @@
 use alloy_primitives::Bytes;
 
 use super::*;
+use crate::limits::MAX_SYNC_BLOCKS;
 
 static PROTOCOL: StreamProtocol = StreamProtocol::new("/test");
 
@@ -21,4 +22,18 @@ async fn an_answer_that_breaks_off_is_a_timeout_and_not_garbage() {
         let read = SyncCodec::new().read_response(&PROTOCOL, &mut stream).await;
         assert_eq!(read.unwrap_err().kind(), expected);
     }
+}
+
+#[tokio::test]
+async fn an_answer_of_empty_items_is_accepted_unless_it_is_padded() {
+    let answer = SyncResponse::items(std::iter::repeat_n(Bytes::new(), MAX_SYNC_BLOCKS));
+    let mut bytes = Vec::new();
+    SyncCodec::new()
+        .write_response(&PROTOCOL, &mut bytes, (answer.clone(), Transfer::default()))
+        .await
+        .unwrap();
+
+    let accepts = |size| answer.clone().into_items(MAX_SYNC_BLOCKS, size).is_ok();
+    assert!(accepts(bytes.len()));
+    assert!(!accepts(bytes.len() + (64 << 10)));
 }

@@ -172,6 +172,52 @@ fn a_source_that_lies_or_stalls_delays_little() {
     }
 }
 
+/// Plans a round up to `top`, in which each source takes the seconds that `seconds_of` gives for its
+/// name. Returns the names of the sources that were asked.
+fn timed_round(
+    planner: &mut Planner,
+    offers: &[SourceWithBlocks],
+    top: u64,
+    now: Instant,
+    seconds_of: impl Fn(&str) -> u64,
+) -> Vec<String> {
+    let chunks = planner.plan(1..=top, offers, Load::Idle, now);
+    let mut names = Vec::from_iter(chunks.iter().map(|chunk| chunk.source.to_string()));
+    let timings = Vec::from_iter(names.iter().map(|name| {
+        let duration = Duration::from_secs(seconds_of(name));
+        FetchTiming::new(&Ok(vec![block(1 << 20)]), duration)
+    }));
+    planner.compare_speeds(&chunks, &timings, now);
+
+    names.sort();
+    names
+}
+
+#[test]
+fn a_dripping_source_is_passed_over_for_a_while_unless_no_other_has_the_blocks() {
+    let offers = [offer(1, 1), offer(2, 5_000), offer(3, 5_000)];
+    let seconds_of = |name: &str| if name == "1" { 40 } else { 1 };
+    let mut planner = Planner::new(0, None);
+    let mut round = |top, now| timed_round(&mut planner, &offers, top, now, seconds_of);
+    let start = Instant::now();
+
+    assert_eq!(round(9_000, start), ["1", "2", "3"]);
+    assert_eq!(round(9_000, start), ["2", "3"]);
+    assert_eq!(round(4_000, start), ["1"]);
+    assert_eq!(round(9_000, start + SLOW_SOURCE_TTL / 2), ["2", "3"]);
+    assert_eq!(round(9_000, start + SLOW_SOURCE_TTL), ["1", "2", "3"]);
+}
+
+#[test]
+fn no_source_is_passed_over_if_all_are_equally_slow() {
+    let offers = [offer(1, 1), offer(2, 1)];
+    let mut planner = Planner::new(0, None);
+    for _ in 0..2 {
+        let asked = timed_round(&mut planner, &offers, 9_000, Instant::now(), |_| 40);
+        assert_eq!(asked, ["1", "2"]);
+    }
+}
+
 #[test]
 fn sources_with_different_gaps_complete_each_other() {
     let gaps = [

@@ -208,6 +208,23 @@ fn a_silent_peer_is_replaced_and_its_late_answer_ignored() {
 }
 
 #[test]
+fn a_peer_that_answers_block_by_block_loses_its_range_to_a_faster_one() {
+    // Try both orders of the keys, which break the last tie.
+    for [dripping, fast] in [[peer(1), peer(2)], [peer(2), peer(1)]] {
+        let mut state = SyncMachine::new(Height(0));
+        let (id, ..) = request(&state.step(ms(0), status(dripping, Height(100)))[0]);
+        state.step(ms(0), status(fast, Height(100)));
+
+        let actions = state.step(ms(5_000), SyncInput::Answer(id, blocks(1..=1)));
+        let (id, whom, ..) = request(&actions[0]);
+        assert_eq!(whom, fast);
+
+        let actions = state.step(ms(5_100), SyncInput::Answer(id, blocks(2..=50)));
+        assert_eq!(request(&actions[0]).1, fast);
+    }
+}
+
+#[test]
 fn a_useless_answer_to_a_hedge_leaves_the_original_request_open() {
     let (mut state, id) = asked(100);
     state.step(ms(0), status(peer(2), Height(100)));

@@ -17,7 +17,7 @@ use super::{
 };
 
 /// The lies that stop a follower which executes every block and has no other upstream.
-const BLOCKING: [Lie; 8] = [
+const BLOCKING: [Lie; 9] = [
     Lie::Header,
     Lie::Transactions,
     Lie::Certificate,
@@ -26,6 +26,7 @@ const BLOCKING: [Lie; 8] = [
     Lie::Height,
     Lie::Stall,
     Lie::Endless,
+    Lie::Padding,
 ];
 /// Most memory of a follower, MiB. An answer without end brings as much within a second.
 const MAX_MEMORY_MIB: u64 = 300;

@@ -52,6 +52,8 @@ pub(super) enum Lie {
     Stall,
     /// Every answer but the genesis goes on for ever.
     Endless,
+    /// Every answer but the genesis is correct, and padded with white space.
+    Padding,
 }
 
 /// What a proxy is.
@@ -203,6 +205,12 @@ impl Shared {
             (Lie::Endless, _) => {
                 liar.count();
                 return Ok(endless(&call["id"]));
+            }
+            (Lie::Padding, _) => {
+                liar.count();
+                let answer = self.forward(call).await?.to_string();
+                let padding = " ".repeat(2 * answer.len() + FILLER.len());
+                return Ok((answer + &padding).into_response());
             }
             _ => {}
         }
