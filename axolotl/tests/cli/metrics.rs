@@ -128,6 +128,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "system/clocks",
         "system/disks",
         "system/docker_healing",
+        "system/followers/stale",
         "system/lifetime/maintenance",
         "system/lifetime/regressions",
         "system/lying_proposer",

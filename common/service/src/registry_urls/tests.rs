@@ -70,11 +70,14 @@ async fn has_switched(urls: &RegistryUrls, from: &str) -> bool {
 fn lists_are_trimmed_and_a_bad_entry_is_named() {
     let urls: RegistryUrls = " http://a:1/, https://[::1]:2 ,".parse().unwrap();
     assert_eq!(urls.to_string(), "http://a:1,https://[::1]:2");
+    let spaced: RegistryUrls = "http://a:1 http://b:2\r\n".parse().unwrap();
+    assert_eq!(spaced.to_string(), "http://a:1,http://b:2");
+
     for (list, entry) in [
         ("", ""),
         (" , ", " , "),
         ("https://a:1,b:2", "b:2"),
-        ("http://a:1 http://b:2", "http://a:1 http://b:2"),
+        ("http://a:1 b:2", "b:2"),
         ("http://a,ftp://b", "ftp://b"),
         ("http://,http://b", "http://"),
     ] {

@@ -7,6 +7,7 @@ use axolotl_tests::{
     cluster::{CALL, START},
     followers::{Credentials, Follower, genesis_hash},
     ports::free_port,
+    monitoring::Monitoring,
     processes::{self, Signal},
     wait,
 };
@@ -182,8 +183,12 @@ async fn a_revoked_token_or_a_silent_upstream_makes_the_site_stale() -> anyhow::
         .with("FOLLOW_CA_FILE", credentials.certificate());
     let site = Site::of_follower(&mut cluster, follower).await?;
 
+    let gateway = site.gateway.url().trim_start_matches("http://").to_owned();
+    let monitoring = Monitoring::of_nodes(&[gateway]).await?;
+
     credentials.revoke_followers()?;
     site.wait_stale().await?;
+    monitoring.fired(&["AxolotlGatewayWarning"]).await?;
     ensure!(cluster.log("gateway")?.contains(WARNING), "no log line");
     credentials.allow_followers(Credentials::FOLLOWER_METHODS)?;
     site.wait_current().await?;
