@@ -46,6 +46,11 @@ impl ByteCounter {
         self.0.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Returns whether both share one count.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Returns the count.
     pub fn total(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -115,6 +120,11 @@ impl MinSpeed {
             bytes_per_second: self.bytes_per_second / sources.max(1),
             ..self
         }
+    }
+
+    /// Returns the speed.
+    pub fn bytes_per_second(self) -> u64 {
+        self.bytes_per_second
     }
 
     /// Returns the period over which the speed is measured.

@@ -11,8 +11,9 @@
 //! moving](axolotl_network::speed). A long wait may be due to the peer or to this node's own line,
 //! and only a comparison tells which. So if the lowest range is overdue, it is *hedged*: requested
 //! from a second peer too, for half as long as the first peer has had. The first answer wins. A
-//! slow peer thus delays the node by a small multiple of what a fast one needs, while on a slow
-//! line hedges run for a third of the time at most.
+//! slow peer thus delays the node by a small multiple of what a fast one needs. No hedge starts
+//! while answers arrive at the [preferred](MinSpeed::PREFERRED) speed in all: on a slow line it
+//! would only take bandwidth from them. Below that speed, hedges run for a third of the time at most.
 //!
 //! The machine is pure: it has no clock, randomness or I/O. `now` is the time since sync started.
 
@@ -24,7 +25,7 @@ use std::{
 
 use axolotl_common::{Height, Origin, PublicKey};
 use axolotl_ledger::peek_header;
-use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES};
+use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES, speed::MinSpeed};
 
 use super::{
     state_sync::{StateSyncOutcome, SyncMode, SyncRole},
@@ -49,6 +50,8 @@ pub(crate) const OVERDUE_AGE: Duration = Duration::from_secs(6);
 /// A peer that answers within this time is asked for twice as many blocks next time, which is still
 /// not overdue.
 const QUICK_ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Period over which the total speed of all answers is measured.
+const SPEED_PERIOD: Duration = Duration::from_secs(2);
 /// Time for which a peer that has lost against a hedge is passed over for faster ones. Each of its
 /// requests could delay the node by another [`OVERDUE_AGE`].
 const SLOW_PEER_TTL: Duration = Duration::from_secs(60);
@@ -239,6 +242,28 @@ struct HedgedBlockRequest {
     next_hedge_not_before: Duration,
 }
 
+/// Measures the total speed of all answers.
+#[derive(Debug, Default)]
+struct SpeedMeter {
+    period_started_at: Duration,
+    bytes_in_period: u64,
+    /// The speed in the last complete period.
+    bytes_per_second: u64,
+}
+
+impl SpeedMeter {
+    fn add(&mut self, now: Duration, bytes: u64) {
+        self.bytes_in_period += bytes;
+
+        let elapsed = now - self.period_started_at;
+        if elapsed >= SPEED_PERIOD {
+            self.bytes_per_second = (self.bytes_in_period as f64 / elapsed.as_secs_f64()) as u64;
+            self.period_started_at = now;
+            self.bytes_in_period = 0;
+        }
+    }
+}
+
 /// How far the fetching of a range has progressed.
 #[derive(Debug)]
 enum RangeStage {
@@ -278,6 +303,7 @@ pub(crate) struct SyncMachine {
     ranges_by_first_height: BTreeMap<u64, SyncRange>,
     /// Set while the request for the lowest range is overdue.
     hedging: Option<HedgedBlockRequest>,
+    download_speed: SpeedMeter,
     /// The peer that sent the batch that is being applied, and the last height of that batch.
     batch_being_applied: Option<(PublicKey, u64)>,
     /// Highest height of which consensus has seen an authenticated message.
@@ -313,6 +339,7 @@ impl SyncMachine {
             peers: BTreeMap::new(),
             ranges_by_first_height: BTreeMap::new(),
             hedging: None,
+            download_speed: SpeedMeter::default(),
             batch_being_applied: None,
             highest_height_seen: 0,
             statuses_requested_at: None,
@@ -361,6 +388,12 @@ impl SyncMachine {
     /// Records whether the chain has no state. The runner calls this before each step.
     pub(crate) fn set_lacks_state(&mut self, lacks_state: bool) {
         self.lacks_state = lacks_state;
+    }
+
+    /// Records the bytes of answers that have arrived since the last call, complete or not. The
+    /// runner calls this before each step.
+    pub(crate) fn note_received_bytes(&mut self, now: Duration, bytes: u64) {
+        self.download_speed.add(now, bytes);
     }
 
     /// Handles an input, and returns the actions to perform.
@@ -982,7 +1015,9 @@ impl SyncMachine {
         if hedging.hedge.take_if(has_run_out).is_some() {
             hedging.next_hedge_not_before = now + (now - original.sent_at);
         }
-        if hedging.hedge.is_some() || now < hedging.next_hedge_not_before {
+        let is_line_busy =
+            self.download_speed.bytes_per_second >= MinSpeed::PREFERRED.bytes_per_second();
+        if hedging.hedge.is_some() || now < hedging.next_hedge_not_before || is_line_busy {
             return;
         }
 

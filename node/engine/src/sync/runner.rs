@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,7 +15,7 @@ use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
     BlocksReply, SyncBlock,
     limits::{MAX_SYNC_BLOCKS, SYNC_ANSWER_TARGET_BYTES},
-    speed::MinSpeed,
+    speed::{ByteCounter, MinSpeed},
 };
 use tokio::{
     sync::{Semaphore, mpsc, watch},
@@ -371,13 +372,22 @@ struct SyncRunner {
     /// Bounded by the number of ranges in the state machine.
     block_requests: JoinSet<BlockRequestOutcome>,
     /// The tasks of `block_requests` whose answers the state machine awaits.
-    open_requests: BTreeMap<RequestId, AbortHandle>,
+    open_requests: BTreeMap<RequestId, RunningRequest>,
     /// Holds at most one task.
     apply_task: JoinSet<Result<Height, ApplyError>>,
     /// Holds at most [`MAX_PEERS`] tasks.
     status_requests: JoinSet<()>,
     status: watch::Sender<SyncStatus>,
     shutdown: CancellationToken,
+}
+
+/// A request for blocks whose answer is awaited.
+struct RunningRequest {
+    task: AbortHandle,
+    /// Counts the bytes that arrive from the request's source.
+    received: ByteCounter,
+    /// The value of that counter at the last step.
+    counted_bytes: u64,
 }
 
 impl SyncRunner {
@@ -450,6 +460,8 @@ impl SyncRunner {
         if let Some(syncer) = &self.state_syncer {
             self.machine.set_lacks_state(syncer.chain.lacks_state());
         }
+        let received_bytes = self.take_received_bytes();
+        self.machine.note_received_bytes(now, received_bytes);
 
         for action in self.machine.step(now, input) {
             self.perform(action);
@@ -458,13 +470,30 @@ impl SyncRunner {
         self.publish_status(now);
     }
 
+    /// Returns the bytes that have arrived for open requests since the last call.
+    fn take_received_bytes(&mut self) -> u64 {
+        // The requests to an upstream share one counter, which must not count once for each.
+        let mut by_counter: Vec<(ByteCounter, u64)> = Vec::new();
+        for request in self.open_requests.values_mut() {
+            let total = request.received.total();
+            let new_bytes = total - mem::replace(&mut request.counted_bytes, total);
+            if by_counter
+                .iter()
+                .all(|(seen, _)| !seen.is_same(&request.received))
+            {
+                by_counter.push((request.received.clone(), new_bytes));
+            }
+        }
+        by_counter.iter().map(|(_, bytes)| bytes).sum()
+    }
+
     /// Ends the requests that the state machine has given up. Their answers would take a share of
     /// the line from the others.
     fn abort_obsolete_requests(&mut self) {
-        self.open_requests.retain(|id, task| {
+        self.open_requests.retain(|id, request| {
             let is_awaited = self.machine.awaits_answer(*id);
             if !is_awaited {
-                task.abort();
+                request.task.abort();
             }
             is_awaited
         });
@@ -489,9 +518,14 @@ impl SyncRunner {
                 count,
             } => {
                 let source = self.sources.peer(peer);
-                let request = async move { (id, source.blocks(from, count).await) };
-                self.open_requests
-                    .insert(id, self.block_requests.spawn(request));
+                let received = source.received_bytes().cloned().unwrap_or_default();
+                let answer = async move { (id, source.blocks(from, count).await) };
+                let request = RunningRequest {
+                    counted_bytes: received.total(),
+                    received,
+                    task: self.block_requests.spawn(answer),
+                };
+                self.open_requests.insert(id, request);
             }
             SyncAction::Apply(blocks) => {
                 let applier = self.applier.clone();

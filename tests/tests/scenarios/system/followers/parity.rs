@@ -142,18 +142,20 @@ async fn a_wallet_works_at_every_entry_point() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn countless_accounts_shut_out_no_other_address_at_any_entry_point() -> anyhow::Result<()> {
-    let mut cluster = fairness::start_free_chain().await?;
-    let entry_points = EntryPoints::start(&mut cluster, "open", &Settings::default()).await?;
+    // Each flood gets a chain of its own. It has the followers' address, so what it leaves in the
+    // pool would count against their share.
+    for index in 0..EntryPoints::COUNT {
+        let mut cluster = fairness::start_free_chain().await?;
+        let entry_points = EntryPoints::start(&mut cluster, "open", &Settings::default()).await?;
+        let (name, entry_point) = entry_points.all()[index];
 
-    entry_points
-        .run(async |entry_point| {
-            let new_account_each_time: [Account; 0] = [];
-            fairness::others_get_in_at(entry_point.url(), &fairness::spin(), &new_account_each_time)
-                .await
-        })
-        .await?;
-
-    cluster.finish().await
+        let new_account_each_time: [Account; 0] = [];
+        fairness::others_get_in_at(entry_point.url(), &fairness::spin(), &new_account_each_time)
+            .await
+            .map_err(|error| error.context(format!("at {name}")))?;
+        cluster.finish().await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

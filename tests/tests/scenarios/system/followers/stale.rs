@@ -6,8 +6,8 @@ use axolotl_tests::{
     Cluster, Timers, checks,
     cluster::{CALL, START},
     followers::{Credentials, Follower, genesis_hash},
-    ports::free_port,
     monitoring::Monitoring,
+    ports::free_port,
     processes::{self, Signal},
     wait,
 };

@@ -65,7 +65,9 @@ impl Scenario {
 
             now += STEP;
             answers.retain(|answer| machine.awaits_answer(answer.id));
-            inputs.extend(self.transfer(&mut answers, now));
+            let (ended, moved_bytes) = self.transfer(&mut answers, now);
+            machine.note_received_bytes(now, moved_bytes);
+            inputs.extend(ended);
             inputs.push_back(SyncInput::Tick);
         }
         false
@@ -83,16 +85,18 @@ impl Scenario {
         }
     }
 
-    /// Moves the answers for one step, and returns the inputs for those that end.
-    fn transfer(&self, answers: &mut Vec<Answer>, now: Duration) -> Vec<SyncInput> {
+    /// Moves the answers for one step, and returns the inputs for those that end, and the bytes moved.
+    fn transfer(&self, answers: &mut Vec<Answer>, now: Duration) -> (Vec<SyncInput>, u64) {
         let senders: Vec<usize> = answers.iter().map(|answer| answer.peer_index).collect();
         let mut ended = Vec::new();
+        let mut total_moved = 0;
         answers.retain_mut(|answer| {
             let of_same_peer = senders.iter().filter(|index| **index == answer.peer_index);
             let peer_share = self.peer_speeds[answer.peer_index] / of_same_peer.count() as u64;
             let speed = peer_share.min(self.line_speed / senders.len() as u64);
-            let moved_bytes = speed * STEP.as_millis() as u64 / 1_000;
-            answer.missing_bytes = answer.missing_bytes.saturating_sub(moved_bytes);
+            let moved_bytes = (speed * STEP.as_millis() as u64 / 1_000).min(answer.missing_bytes);
+            answer.missing_bytes -= moved_bytes;
+            total_moved += moved_bytes;
 
             if answer.missing_bytes == 0 {
                 ended.push(SyncInput::Answer(answer.id, blocks(answer.heights.clone())));
@@ -103,8 +107,24 @@ impl Scenario {
             }
             false
         });
-        ended
+        (ended, total_moved)
     }
+}
+
+#[test]
+fn an_overdue_request_is_hedged_only_once_the_line_is_idle() {
+    let mut machine = SyncMachine::new(Height(0));
+    machine.step(ms(0), status(peer(1), Height(100)));
+    machine.step(ms(0), status(peer(2), Height(100)));
+    let mut tick = |seconds, bytes| {
+        machine.note_received_bytes(Duration::from_secs(seconds), bytes);
+        machine.step(Duration::from_secs(seconds), SyncInput::Tick)
+    };
+
+    for seconds in 1..=20 {
+        assert_eq!(tick(seconds, 125_000), []);
+    }
+    assert_eq!(request(&tick(22, 10_000)[0]).1, peer(2));
 }
 
 proptest! {
@@ -144,8 +164,8 @@ proptest! {
             stream_timeout: Duration::MAX,
         };
 
-        // Each answer of a fast peer takes one step.
-        let limit = OVERDUE_AGE + STEP * (head as u32 + 10);
+        // Each answer of a fast peer takes one step, and keeps the line busy for its period.
+        let limit = OVERDUE_AGE + 2 * SPEED_PERIOD + STEP * (head as u32 + 10);
         prop_assert!(scenario.catches_up_within(limit));
     }
 

@@ -52,6 +52,8 @@ pub(super) struct EntryPoints {
 }
 
 impl EntryPoints {
+    pub(super) const COUNT: usize = 4;
+
     /// Starts the four before a running chain, and waits until all are ready. `label` keeps the
     /// directories of several sets in one cluster apart.
     pub(super) async fn start(
@@ -85,7 +87,7 @@ impl EntryPoints {
     }
 
     /// Returns them with their names, in the order that `tests/parity` expects.
-    fn all(&self) -> [(&'static str, &JsonRpc); 4] {
+    pub(super) fn all(&self) -> [(&'static str, &JsonRpc); Self::COUNT] {
         [
             ("the gateway", &self.gateway),
             ("the follower", self.follower.client()),
