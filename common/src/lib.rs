@@ -18,6 +18,7 @@ pub mod forks;
 pub mod frontier;
 pub mod genesis;
 pub mod head_mark;
+pub mod health;
 pub mod ids;
 pub mod json;
 pub mod key_file;

@@ -21,6 +21,7 @@ pub use self::{
         SnapshotReadTicket, VerifiedArchiveBlock,
     },
     catch_up::CatchUpProgress,
+    chain_view::{ChainView, OwnNodeView, RegistryView, ValidatorView},
     changes::{OfflineRecordReviewData, PendingRecordReport, SeatReport},
     commits::CommitReport,
     conditions::{HealthCondition, Severity, StatusCheckStrictness},
@@ -92,6 +93,7 @@ use crate::{
 
 mod backups;
 mod catch_up;
+mod chain_view;
 mod changes;
 mod commits;
 mod conditions;

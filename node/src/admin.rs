@@ -3,11 +3,11 @@
 
 mod reference;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Epoch, Height,
-    registry_api::{CatchUpProgress, NodeSelfStatus, Notice, Problem},
+    health::Unready,
+    registry_api::{NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
     host_names,
@@ -23,7 +23,6 @@ use axum::{
     routing::get,
 };
 use serde::Serialize;
-use strum::{IntoStaticStr, VariantNames};
 use tokio::{runtime::Handle, sync::watch};
 
 /// Connections for probes and metrics, each for one request.
@@ -36,7 +35,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// Not ready yet, for this reason.
-    Starting(Starting),
+    Starting(Unready),
     /// Ready: the head is caught up with the peers.
     Ready,
     /// The node is shutting down.
@@ -46,169 +45,21 @@ pub enum Readiness {
 impl Readiness {
     /// Returns whether the chain is known to have blocks that the node lacks.
     pub(crate) fn lacks_blocks(&self) -> bool {
-        use Starting::{AbandonedTimeline, BlocksPruned, CopyingState, FetchingBlocks};
-        matches!(
-            self,
-            Self::Starting(
-                CopyingState { .. }
-                    | FetchingBlocks { .. }
-                    | BlocksPruned { .. }
-                    | AbandonedTimeline { .. }
-            )
-        )
+        matches!(self, Self::Starting(why) if why.lacks_blocks())
+    }
+
+    /// Returns why the node is not ready.
+    pub(crate) fn obstacle(&self) -> Option<Unready> {
+        match self {
+            Self::Starting(why) => Some(why.clone()),
+            Self::Ready => None,
+            Self::Stopping => Some(Unready::Stopping),
+        }
     }
 
     /// Whether the node has the newest blocks and reaches a quorum.
     pub(crate) fn has_caught_up(&self) -> bool {
-        matches!(self, Self::Ready | Self::Starting(Starting::SyncingPool))
-    }
-}
-
-/// Why a node is not ready: it is starting, or has fallen behind.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
-#[serde(tag = "code", content = "data", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Starting {
-    /// The process has just started.
-    JustStarted,
-    /// The node has no genesis yet.
-    AwaitingGenesis(NoGenesis),
-    /// Another process has this node's key.
-    KeyInUse {
-        /// The registry's answer, for people.
-        registry: String,
-    },
-    /// Blocks since the last checkpoint are executed again.
-    ReplayingBlocks {
-        /// Blocks that are done.
-        done: u64,
-        /// Blocks in all.
-        total: u64,
-    },
-    /// The journal of the pool is read.
-    ReadingJournal,
-    /// The state of a peer is copied.
-    CopyingState {
-        /// How far that is.
-        step: CatchUpProgress,
-    },
-    /// Peers are ahead.
-    FetchingBlocks {
-        /// Height of the head.
-        height: Height,
-        /// Highest head of the peers.
-        target: Height,
-    },
-    /// The peers' pending transactions are copied.
-    SyncingPool,
-    /// The disk or the consensus thread does not respond.
-    Hung,
-    /// Too few validators are in reach.
-    ValidatorsMissing {
-        /// Reachable validators, including this node.
-        reached: usize,
-        /// Validators.
-        validators: usize,
-        /// Size of a quorum.
-        quorum: usize,
-    },
-    /// No upstream of this follower answers properly.
-    NoUpstream {
-        /// The cause for each, for people.
-        upstreams: Vec<String>,
-    },
-    /// This follower gets no new blocks.
-    Stale {
-        /// Height of the head.
-        height: Height,
-        /// Its age.
-        seconds: u64,
-    },
-    /// The upstreams have pruned the block above this follower's head, and it may not skip it.
-    BlocksPruned {
-        /// Height of the head.
-        height: Height,
-    },
-    /// The chain was restarted or recovered by force below this follower's head.
-    AbandonedTimeline {
-        /// The epoch that began then.
-        epoch: Epoch,
-        /// The block that it continues.
-        base: Height,
-        /// Height of this node's head.
-        height: Height,
-    },
-}
-
-/// Who has not given the genesis.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(untagged)]
-pub enum NoGenesis {
-    /// The registry has not formed it, or does not answer.
-    Registry {
-        /// Its answer, for people.
-        registry: String,
-    },
-    /// No upstream of this follower gives it.
-    Upstreams {
-        /// The cause for each, for people.
-        upstreams: Vec<String>,
-    },
-}
-
-impl fmt::Display for Starting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::JustStarted => f.write_str("starting"),
-            Self::AwaitingGenesis(NoGenesis::Registry { registry }) => {
-                write!(f, "waiting for the genesis: {registry}")
-            }
-            Self::AwaitingGenesis(NoGenesis::Upstreams { upstreams }) => {
-                write!(f, "waiting for the genesis: {}", upstreams.join("; "))
-            }
-            Self::KeyInUse { registry } => {
-                write!(f, "this process is waiting and not voting: {registry}")
-            }
-            Self::ReplayingBlocks { done, total } => write!(f, "replaying block {done} of {total}"),
-            Self::ReadingJournal => f.write_str("reading the transaction journal"),
-            Self::CopyingState { step } => write!(f, "this node is {step}"),
-            Self::FetchingBlocks { height, target } => {
-                write!(f, "syncing blocks: at {height} of {target}")
-            }
-            Self::Hung => f.write_str("the disk or the consensus thread is hung"),
-            Self::SyncingPool => f.write_str("syncing the transaction pool"),
-            Self::ValidatorsMissing {
-                reached,
-                validators,
-                quorum,
-            } => write!(
-                f,
-                "{reached} of {validators} validators reachable, {quorum} required"
-            ),
-            Self::NoUpstream { upstreams } => {
-                write!(f, "no usable upstream: {}", upstreams.join("; "))
-            }
-            Self::Stale { height, seconds } => write!(
-                f,
-                "no new block since block {height}, {seconds} s ago: the chain is halted, every upstream has stalled, or this \
-                 machine's clock is wrong"
-            ),
-            Self::BlocksPruned { height } => write!(
-                f,
-                "the upstreams have pruned block {}, which this node needs next; add one that has it to FOLLOW, or stop this node, \
-                 move its data directory away and keep it, and start again with state sync",
-                height.next()
-            ),
-            Self::AbandonedTimeline {
-                epoch,
-                base,
-                height,
-            } => write!(
-                f,
-                "the chain continues from block {base} with epoch {epoch}, without this node's blocks up to {height}; stop this \
-                 node, move its data directory away and keep it, and start again"
-            ),
-        }
+        matches!(self, Self::Ready | Self::Starting(Unready::SyncingPool))
     }
 }
 
@@ -344,10 +195,9 @@ async fn healthz(admin: State<Admin>) -> &'static str {
     )
 )]
 async fn readyz(State(admin): State<Admin>) -> Response {
-    match admin.readiness.borrow().clone() {
-        Readiness::Ready => "ok\n".into_response(),
-        Readiness::Starting(why) => unavailable((&why).into()),
-        Readiness::Stopping => unavailable(Notice::new("stopping", "shutting down")),
+    match admin.readiness.borrow().obstacle() {
+        None => "ok\n".into_response(),
+        Some(why) => unavailable((&why).into()),
     }
 }
 

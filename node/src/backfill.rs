@@ -144,7 +144,9 @@ async fn round(
     planner.compare_speeds(chunks, &timings, Instant::now());
 
     // If a source was too slow and no other did better, the cause may be this node's own line.
-    let was_any_too_slow = outcomes.iter().any(|outcome| matches!(outcome, Err(Miss::TooSlow)));
+    let was_any_too_slow = outcomes
+        .iter()
+        .any(|outcome| matches!(outcome, Err(Miss::TooSlow)));
     if was_any_too_slow && outcomes.iter().all(Result::is_err) {
         *min_speed = min_speed.lowered();
     }

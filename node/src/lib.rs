@@ -9,6 +9,7 @@
 //! | `axolotl_rpc`, [`admin`] | threads `json-rpc` and `http`, one task a connection | filters of clients |
 //! | [`registry_link`] | tasks of `app` | calls to the registry, its directives |
 //! | `follow` | on a follower, one task for each upstream | which upstream brings the blocks |
+//! | `health` | none: runs for each reader | the node's conditions, and its view of the chain |
 //! | `prune`, `scrub` | one task each | old blocks that may go, damaged ones that must come back |
 //! | `vote_paths` | one task | whether votes arrive between the validators |
 //! | `traces` | one task, by setting | spans on their way to a collector |
@@ -23,6 +24,7 @@ mod catch_up;
 pub mod config;
 mod follow;
 mod hang;
+mod health;
 mod history;
 pub mod metrics;
 pub(crate) mod node;

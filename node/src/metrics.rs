@@ -14,7 +14,8 @@ use std::{
 use axolotl_chain::ChainMetrics;
 use axolotl_common::{
     Height, PublicKey,
-    registry_api::{LatencyReport, NodeSelfStatus},
+    health::{CONDITION_LABELS, CONDITIONS_METRIC, Unready, node::NodeFault},
+    registry_api::{HealthCondition, LatencyReport, NodeSelfStatus},
 };
 use axolotl_consensus::BlockProposalFault;
 use axolotl_engine::engine::EngineMetrics;
@@ -34,6 +35,7 @@ use prometheus_client::{
 type FaultLabels = [(&'static str, String); 2];
 /// A validator of the epoch.
 type ValidatorLabel = [(&'static str, String); 1];
+type ConditionLabels = [(&'static str, String); CONDITION_LABELS.len()];
 type Level = Gauge<u64, AtomicU64>;
 type Seconds = Gauge<f64, AtomicU64>;
 
@@ -59,8 +61,31 @@ pub struct Sample {
     pub state_copied: f64,
 }
 
+/// The node's conditions, in the same metric as the registry's.
+#[derive(Debug, Default)]
+struct ConditionGauges(Family<ConditionLabels, Level>);
+
+impl ConditionGauges {
+    fn declare(&self, catalog: &mut Catalog<'_>) {
+        catalog.gauge(
+            CONDITIONS_METRIC,
+            &CONDITION_LABELS,
+            "Conditions in this node's GET /status, each with the alert that the rules for members raise after its delay",
+            self.0.clone(),
+        );
+    }
+
+    fn set(&self, conditions: &[HealthCondition]) {
+        self.0.clear();
+        for condition in conditions {
+            self.0.get_or_create(&condition.metric_labels()).inc();
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Gauges {
+    conditions: ConditionGauges,
     height: Level,
     highest_known: Level,
     oldest_block: Level,
@@ -90,6 +115,7 @@ struct Gauges {
 
 impl Gauges {
     fn declare(&self, catalog: &mut Catalog<'_>) {
+        self.conditions.declare(catalog);
         let levels = [
             ("axolotl_height", "Height of the head", &self.height),
             (
@@ -220,6 +246,8 @@ impl Gauges {
 
     fn set(&self, sample: &Sample) {
         let status = &sample.status;
+        self.conditions
+            .set(status.conditions.as_deref().unwrap_or_default());
         self.height.set(status.height.0);
         self.highest_known.set(sample.highest_known.0);
         self.oldest_block.set(status.oldest_block.0);
@@ -318,10 +346,25 @@ impl Metrics {
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
             self.gauges.free.set(free);
         }
-        let mut text = String::new();
-        encode(&mut text, &registry).expect("writing to a String does not fail");
-        text
+        to_text(&registry)
     }
+}
+
+/// Returns the metrics of a node that has not started its parts: only why it is not ready.
+pub(crate) fn text_while_starting(why: Option<Unready>) -> String {
+    let mut registry = Registry::default();
+    let gauges = ConditionGauges::default();
+    gauges.declare(&mut Catalog::new(&mut registry));
+
+    let condition = why.map(|why| NodeFault::Unready(why).raise());
+    gauges.set(condition.as_slice());
+    to_text(&registry)
+}
+
+fn to_text(registry: &Registry) -> String {
+    let mut text = String::new();
+    encode(&mut text, registry).expect("writing to a String does not fail");
+    text
 }
 
 /// Returns the declarations of all metrics of a node.

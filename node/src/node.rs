@@ -9,7 +9,8 @@ use axolotl_chain::Chain;
 use axolotl_common::proposal::ProposedChange;
 use axolotl_common::registry_api::GovernanceProposalReport;
 use axolotl_common::{
-    BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
+    BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, ValidatorSet, VolumeId,
+    health::Unready,
     registry_api::{
         BlockDamageReport, CatchUpProgress, LatencyReport, NodeSelfStatus, Notice,
         PendingRecordReport, VoteReport,
@@ -27,7 +28,7 @@ use axolotl_txpool::TxPool;
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    admin::{Readiness, Starting},
+    admin::Readiness,
     catch_up::Pace,
     follow::{self, Follower},
     history::History,
@@ -93,7 +94,7 @@ impl Node {
         self.label.borrow().clone()
     }
 
-    /// Returns the current status.
+    /// Returns the current status, without conditions and without the view of the chain.
     pub(crate) fn status(&self) -> NodeSelfStatus {
         let head = self.chain.head();
         let engine = self.engine.status().borrow().clone();
@@ -157,6 +158,8 @@ impl Node {
                 .map(|at| at.elapsed().as_millis() as u64),
             received_votes: self.vote_reports(),
             validator_latencies: self.latency_reports(),
+            conditions: None,
+            view: None,
         }
     }
 
@@ -209,12 +212,16 @@ impl Node {
         self.engine.status().borrow().pending_records.clone()
     }
 
-    /// Returns the proposal among them.
+    /// Returns the proposal among them, for the epoch of `validators`.
+    pub(crate) fn open_proposal(&self, validators: &ValidatorSet) -> Option<PendingRecordStatus> {
+        self.waiting()
+            .into_iter()
+            .rfind(|change| ProposedChange::of(validators, &change.signed_record.record).is_some())
+    }
+
+    /// Returns the open proposal, as a heartbeat reports it.
     pub(crate) fn proposal(&self) -> Option<GovernanceProposalReport> {
-        let validators = &self.chain.head().validators;
-        let change = self.waiting().into_iter().rfind(|change| {
-            ProposedChange::of(validators, &change.signed_record.record).is_some()
-        })?;
+        let change = self.open_proposal(&self.chain.head().validators)?;
         let PendingRecordReport {
             record_hash: record,
             waits_for,
@@ -306,7 +313,7 @@ impl Node {
     }
 
     /// Returns what a scrape of the metrics reads.
-    pub(crate) fn sample(&self) -> Sample {
+    pub(crate) fn sample(&self, status: NodeSelfStatus) -> Sample {
         let (waiting, missed_rounds) = {
             let status = self.engine.status();
             let engine = status.borrow();
@@ -317,7 +324,7 @@ impl Node {
         };
         let copied = self.sync.status().borrow().state_sync_progress;
         Sample {
-            status: self.status(),
+            status,
             highest_known: self.highest_known(),
             copied_accounts: copied.map_or(0, |copied| copied.accounts),
             missed_rounds,
@@ -371,7 +378,7 @@ impl Node {
             + usize::from(votes);
         let sync = self.sync.status();
         if self.engine.is_hung() {
-            Readiness::Starting(Starting::Hung)
+            Readiness::Starting(Unready::Hung)
         } else if let Some(follower) = &self.follower {
             let halt = self.progress.borrow().halted.clone();
             let is_blocked = sync.borrow().is_blocked_by_pruning;
@@ -385,20 +392,20 @@ impl Node {
         } else if sync.borrow().is_syncing {
             let (height, target) = (head.height(), sync.borrow().highest_peer_height);
             Readiness::Starting(match self.catching_up() {
-                Some(step @ CatchUpProgress::State { .. }) => Starting::CopyingState { step },
-                _ => Starting::FetchingBlocks { height, target },
+                Some(step @ CatchUpProgress::State { .. }) => Unready::CopyingState { step },
+                _ => Unready::FetchingBlocks { height, target },
             })
         } else if reached < validators.quorum() {
-            Readiness::Starting(Starting::ValidatorsMissing {
+            Readiness::Starting(Unready::ValidatorsMissing {
                 reached,
                 validators: validators.len(),
                 quorum: validators.quorum(),
             })
         } else if self.pool_epoch.borrow().is_none() {
-            Readiness::Starting(Starting::SyncingPool)
+            Readiness::Starting(Unready::SyncingPool)
         } else if let Some(target) = self.awaited_height(head.height()) {
             let height = head.height();
-            Readiness::Starting(Starting::FetchingBlocks { height, target })
+            Readiness::Starting(Unready::FetchingBlocks { height, target })
         } else {
             Readiness::Ready
         }

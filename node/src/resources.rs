@@ -6,11 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::registry_api::NodeResourceUsage;
+use axolotl_common::{health::DiskSpace, registry_api::NodeResourceUsage};
 use axolotl_engine::engine::FinalityTimes;
 use axolotl_rpc::ReadTimes;
 use axolotl_service::proc_fs;
 use parking_lot::Mutex;
+use rustix::fs::StatVfs;
 
 use crate::metrics::data_bytes;
 
@@ -76,7 +77,7 @@ impl ResourceMeter {
             found: Some(NodeResourceUsage {
                 cpu_percent: u32::try_from(percent).unwrap_or(u32::MAX),
                 memory_bytes: proc_fs::resident_bytes(pid)?,
-                disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+                disk_free_bytes: usable_bytes(&disk),
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
                 disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
                 data_directory_bytes: data_bytes(&self.data_dir),
@@ -88,8 +89,29 @@ impl ResourceMeter {
     }
 }
 
+/// Returns the free space of a file system. Without a free inode, none of it can be used: the node
+/// replaces its records by creating files.
+fn usable_bytes(disk: &StatVfs) -> u64 {
+    // A file system that allocates inodes on demand, such as btrfs, reports a total of zero.
+    let lacks_inodes = disk.f_files > 0 && disk.f_favail == 0;
+    if lacks_inodes {
+        0
+    } else {
+        disk.f_bavail.saturating_mul(disk.f_frsize)
+    }
+}
+
 /// Free space below which a disk counts as full: a write fails a little before none is left.
 const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// Returns the space on the disk with this directory, where the system shows it.
+pub(crate) fn disk_space(directory: &Path) -> Option<DiskSpace> {
+    let disk = rustix::fs::statvfs(directory).ok()?;
+    Some(DiskSpace {
+        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+    })
+}
 
 /// Whether a node failed for lack of space. Not every error carries its cause, so the disk is checked too.
 pub(crate) fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
@@ -98,9 +120,8 @@ pub(crate) fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
         .chain()
         .filter_map(|cause| cause.downcast_ref::<io::Error>());
     causes.any(|cause| full.contains(&cause.kind()))
-        || rustix::fs::statvfs(data_dir).is_ok_and(|disk| {
-            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES
-        })
+        || rustix::fs::statvfs(data_dir)
+            .is_ok_and(|disk| disk.f_blocks > 0 && usable_bytes(&disk) < MIN_FREE_BYTES)
 }
 
 #[cfg(test)]

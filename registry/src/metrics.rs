@@ -11,6 +11,7 @@ use std::{
 
 use axolotl_common::{
     Zone,
+    health::{CONDITION_LABELS, CONDITIONS_METRIC},
     registry_api::{Event, NodeState, NodeStatus, Role, StatusResponse, UpgradePhase},
 };
 use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
@@ -29,6 +30,7 @@ use prometheus_client::{
 use crate::replica::metrics::{ReplicaMetrics, declare_halted};
 
 type Level = Gauge<u64, AtomicU64>;
+type ConditionLabels = [(&'static str, String); CONDITION_LABELS.len()];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct EventLabels {
@@ -49,14 +51,6 @@ struct StatusLabel {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CodeLabel {
     code: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ConditionLabels {
-    code: String,
-    severity: &'static str,
-    alert: String,
-    delay: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -267,8 +261,8 @@ impl Series {
             self.recoveries.clone(),
         );
         catalog.gauge(
-            "axolotl_registry_conditions",
-            &["code", "severity", "alert", "delay"],
+            CONDITIONS_METRIC,
+            &CONDITION_LABELS,
             "Conditions in GET /status, each with the alert that it raises after its delay",
             self.conditions.clone(),
         );
@@ -445,12 +439,7 @@ impl Series {
         }
         self.conditions.clear();
         for condition in status.health_conditions.iter().flatten() {
-            let labels = ConditionLabels {
-                code: condition.code.clone(),
-                severity: condition.severity.code(),
-                alert: condition.prometheus_alert.clone().unwrap_or_default(),
-                delay: format!("{}s", condition.alert_delay_s),
-            };
+            let labels = condition.metric_labels();
             self.conditions.get_or_create(&labels).inc();
         }
         self.zones.clear();

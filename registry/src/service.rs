@@ -455,6 +455,13 @@ impl Registry {
             .await
     }
 
+    /// `POST /disk-full`.
+    pub async fn disk_full(&self, signed: VerifiedCaller) -> Result<(), ServiceError> {
+        self.of_node(&signed.key)
+            .call(move |core, at| core.nodes().report_full_disk(at, signed))
+            .await
+    }
+
     /// Returns the directives for a stream since `sent`; `None` when a newer stream replaced it.
     pub async fn orders(
         &self,

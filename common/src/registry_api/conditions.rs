@@ -5,7 +5,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::Notice;
-use crate::NodeId;
+use crate::{NodeId, health::CONDITION_LABELS};
 
 /// How urgently a condition needs an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -83,6 +83,17 @@ impl HealthCondition {
             message: self.message.clone(),
             data: self.data.clone(),
         }
+    }
+
+    /// Returns the labels of the condition's series in the metric of conditions.
+    pub fn metric_labels(&self) -> [(&'static str, String); 4] {
+        let [code, severity, alert, delay] = CONDITION_LABELS;
+        [
+            (code, self.code.clone()),
+            (severity, self.severity.code().to_owned()),
+            (alert, self.prometheus_alert.clone().unwrap_or_default()),
+            (delay, format!("{}s", self.alert_delay_s)),
+        ]
     }
 
     /// Returns whether the condition makes `check` fail.

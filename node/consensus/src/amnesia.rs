@@ -16,6 +16,9 @@
 //! A known loss is stored on disk as [`KnownConsensusLogLosses`]. Once the node holds a final block above the loss,
 //! the check runs again. The node is then fit if nobody has a vote of its key for that block or a
 //! later one. So the check never passes while another process still signs with the same key.
+//!
+//! An unfit validator is usually replaced before that. It then runs the check without a seat, so
+//! that it can serve as a spare. Like every spare, it runs the check again when it gets a seat.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -203,6 +206,27 @@ impl AmnesiaCheck {
     /// Returns whether the check is waiting for answers, so that enough of them would let it pass.
     pub(crate) fn is_asking(&self) -> bool {
         matches!(self.phase, AmnesiaPhase::Asking | AmnesiaPhase::AskingAll)
+    }
+
+    /// Returns whether the node holds a final block above its known loss, so that enough answers
+    /// would make it fit again.
+    pub(crate) fn is_rechecking_loss(&self) -> bool {
+        self.phase == AmnesiaPhase::Asking && self.known_loss.is_some()
+    }
+
+    /// Makes a node without a seat fit again, if enough validators have vouched for the height of
+    /// `start`. Their answers count only at the chain's tip, so the node has no later seat.
+    pub(crate) fn recheck_without_seat(&mut self, own_key: &PublicKey, start: &HeightStart) {
+        let validators = &start.validators;
+        let enough_to_intersect_every_quorum = validators.len() - validators.quorum() + 1;
+        let has_passed = self.is_rechecking_loss()
+            && self.count_answers(own_key, start) >= enough_to_intersect_every_quorum;
+
+        // Stay in the phase `Asking`, without answers, so that the node asks again before it signs.
+        if has_passed || (self.known_loss.is_some() && mutant!(SeatlessLossForgotten)) {
+            self.known_loss = None;
+            self.lowest_head_by_peer_and_unfit.clear();
+        }
     }
 
     /// Makes the node unfit, because its log lacks this vote. The caller has verified that the

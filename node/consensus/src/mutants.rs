@@ -33,6 +33,11 @@ axolotl_common::mutants! {
     UnfitnessForgotten,
     /// A node that has lost a vote never votes again.
     UnfitForGood,
+    /// A node that has lost a vote, and then its seat, stays unfit.
+    UnfitWithoutSeat,
+    /// A node that has lost a vote is fit again in any epoch in which it has no seat, even if it
+    /// cast that vote in a later one.
+    SeatlessLossForgotten,
     /// The amnesia check counts a peer's answer for heights whose votes that peer no longer knows.
     AnswerFromAheadCounted,
     /// After a restart, a node answers the amnesia check without the votes in its log.

@@ -18,6 +18,7 @@ mod floors;
 mod formats;
 mod liars;
 mod lost_votes;
+mod members;
 mod owners;
 mod pacing;
 mod quorum_loss;

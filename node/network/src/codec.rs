@@ -321,7 +321,11 @@ impl SyncResponse {
     }
 
     /// Returns the items, of which `most` were asked for. The whole answer took `transferred_bytes`.
-    pub(crate) fn into_items(self, most: usize, transferred_bytes: usize) -> Result<Vec<Bytes>, WireError> {
+    pub(crate) fn into_items(
+        self,
+        most: usize,
+        transferred_bytes: usize,
+    ) -> Result<Vec<Bytes>, WireError> {
         bounded("count of blocks", self.blocks.len(), most)?;
         let items: Vec<Bytes> = self.blocks.into_iter().map(|wire| wire.block).collect();
 

@@ -580,10 +580,12 @@ impl Network {
     ) -> Result<Vec<Bytes>, RequestError> {
         let most = request.items() as usize;
         let (response, transferred_bytes) = self.request_sync(peer, request, speed).await?;
-        response.into_items(most, transferred_bytes).map_err(|error| {
-            self.report(peer, Fault::Oversized);
-            RequestError::from(error)
-        })
+        response
+            .into_items(most, transferred_bytes)
+            .map_err(|error| {
+                self.report(peer, Fault::Oversized);
+                RequestError::from(error)
+            })
     }
 
     /// Returns the answer to a request, and the number of bytes in which it arrived.

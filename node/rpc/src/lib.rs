@@ -193,6 +193,11 @@ pub trait NodeHandle: Send + Sync {
     fn announce(&self, tx: Tx);
     /// The node's own view of itself.
     fn status(&self) -> NodeSelfStatus;
+    /// The same with the node's conditions and its view of the chain, which cost more.
+    fn full_status(&self) -> NodeSelfStatus {
+        self.status()
+    }
+
     /// Returns whether the node has the newest blocks, and would learn of further ones.
     fn is_current(&self) -> bool {
         !self.status().syncing

@@ -77,10 +77,12 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     }
 }
 
-/// `axolotl_status` with the record of each change that waits.
+/// `axolotl_status` with the node's conditions, its view of the chain, and the record of each change that waits.
 pub(super) fn status(rpc: &RpcCall) -> Answer {
     let (chain, node) = (rpc.chain(), &rpc.context.node);
-    let (spec, mut status, waiting) = (chain.spec(), node.status(), node.waiting_records());
+    let spec = chain.spec();
+    let mut status = node.full_status();
+    let waiting = node.waiting_records();
     let head = chain.head();
     let last = chain
         .epochs()

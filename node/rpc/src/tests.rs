@@ -349,6 +349,8 @@ impl NodeHandle for StandIn {
             last_commit_age_ms: None,
             received_votes: Vec::new(),
             validator_latencies: Vec::new(),
+            conditions: None,
+            view: None,
             block_proposal_faults: Vec::new(),
         }
     }

@@ -8,18 +8,14 @@ use axolotl_chain::{
     Chain, ImportRejection, RawBlock, StateSyncPriority, StorageError, TrustedBlock,
     TrustedBlockDescendant,
 };
-use axolotl_common::{Hash, Height, recovery::SignedSealNote};
+use axolotl_common::{Hash, Height, health::Unready, recovery::SignedSealNote};
 use axolotl_consensus::{AmnesiaCheckAnswer, SignedVote};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
 use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
 use tokio::sync::{Semaphore, watch};
 
-use crate::{
-    admin::{Readiness, Starting},
-    node::Node,
-    release, ticks,
-};
+use crate::{admin::Readiness, node::Node, release, ticks};
 use axolotl_engine::{
     engine::{Engine, SharedPeerStatusData},
     sync::{ApplyError, BlockApplier, BlockSource, SyncHandle, serve_snapshot},
@@ -244,7 +240,7 @@ pub(super) async fn readiness(
         readiness.send_if_modified(|before| {
             let changed = *before != now && *before != Readiness::Stopping;
             if changed {
-                if let Readiness::Starting(why @ Starting::BlocksPruned { .. }) = &now {
+                if let Readiness::Starting(why @ Unready::BlocksPruned { .. }) = &now {
                     tracing::warn!("{why}");
                 }
                 *before = now;

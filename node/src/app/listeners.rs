@@ -3,7 +3,7 @@
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
-use axolotl_common::ProcessId;
+use axolotl_common::{ProcessId, health::Unready};
 use axolotl_service::{control_socket, http_server, watchdog::Watchdog};
 use axolotl_storage::DataDir;
 use tokio::{
@@ -14,11 +14,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{holdings, server_runtime};
 use crate::{
-    admin::{self, Readiness, Starting},
+    admin::{self, Readiness},
     config::Config,
     follow::Follower,
-    metrics::Metrics,
-    node::Node,
+    health::Health,
+    metrics::{Metrics, text_while_starting},
     registry_link::{Identity, RegistryLink, drain},
     tasks::Tasks,
 };
@@ -26,7 +26,7 @@ use crate::{
 /// What the servers report on, once the node has started.
 #[derive(Clone)]
 struct Running {
-    node: Arc<Node>,
+    health: Health,
     metrics: Arc<Metrics>,
 }
 
@@ -90,7 +90,7 @@ impl Listeners {
         };
         let running = watch::Sender::new(None);
         let mut listeners = Self {
-            readiness: watch::Sender::new(Readiness::Starting(Starting::JustStarted)),
+            readiness: watch::Sender::new(Readiness::Starting(Unready::JustStarted)),
             p2p,
             multiaddr: identity.address.clone(),
             registry: config
@@ -123,11 +123,13 @@ impl Listeners {
         let running = move || running.borrow().clone();
         let sampled = running.clone();
         let chain = running.clone();
-        let status: admin::StatusSource = Arc::new(move || Some(running()?.node.status()));
-        let metrics: admin::MetricsSource = Arc::new(move || {
-            sampled().map_or_else(String::new, |Running { node, metrics }| {
-                metrics.text(Some(&node.sample()))
-            })
+        let readiness = self.readiness.subscribe();
+        let status: admin::StatusSource = Arc::new(move || Some(running()?.health.full_status()));
+        let metrics: admin::MetricsSource = Arc::new(move || match sampled() {
+            Some(Running { health, metrics }) => {
+                metrics.text(Some(&health.node.sample(health.full_status())))
+            }
+            None => text_while_starting(readiness.borrow().obstacle()),
         });
         let routes = |token| {
             admin::router(
@@ -148,7 +150,9 @@ impl Listeners {
         // The user of the control socket needs no token.
         let (own, public) = (routes(None), routes(config.read_token.clone()));
         let own = own.merge(drain::route(self.registry.as_ref(), status));
-        let own = own.merge(holdings::route(move || Some(Arc::clone(&chain()?.node))));
+        let own = own.merge(holdings::route(move || {
+            Some(Arc::clone(&chain()?.health.node))
+        }));
         let control = control_socket::serve(data.path().to_owned(), own, shutdown.clone());
         self.tasks.spawn(async {
             control.await;
@@ -162,8 +166,8 @@ impl Listeners {
     }
 
     /// Has status, metrics and watchdog report on the started node.
-    pub(super) fn publish(&self, node: Arc<Node>, metrics: Arc<Metrics>) {
-        self.running.send_replace(Some(Running { node, metrics }));
+    pub(super) fn publish(&self, health: Health, metrics: Arc<Metrics>) {
+        self.running.send_replace(Some(Running { health, metrics }));
     }
 
     pub(super) async fn stop(&mut self) {
@@ -176,7 +180,7 @@ fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
     Watchdog::start(move || {
         let running = running.borrow().clone();
         async move {
-            let node = running?.node;
+            let node = running?.health.node;
             node.engine.ping().await;
             while node.engine.is_hung() {
                 tokio::time::sleep(axolotl_consensus::HangDetector::INTERVAL).await;

@@ -38,7 +38,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::{consensus::Consensus, listeners::Listeners, services::Services, storage::Storage};
-use crate::{admin::Readiness, config::Config, resources::is_disk_full};
+use crate::{admin::Readiness, config::Config, registry_link::full_disk, resources::is_disk_full};
 
 /// Longest time that an orderly shutdown may take.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(8);
@@ -48,11 +48,17 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(8);
 /// # Errors
 /// When the node cannot start or continue; the message names the cause and the remedy.
 pub fn run(config: Config) -> BoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(async {
+    Box::pin(async move {
         let shutdown = CancellationToken::new();
         stop_on_signals(shutdown.clone())?;
-        let outcome = Box::pin(start(config, shutdown.clone())).await;
+        let outcome = Box::pin(start(&config, shutdown.clone())).await;
         shutdown.cancel();
+
+        if let Err(error) = &outcome
+            && is_disk_full(error, &config.data_dir)
+        {
+            full_disk::report_exit(&config).await;
+        }
         outcome
     })
 }
@@ -67,17 +73,17 @@ fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()> {
+async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<()> {
     let started = SystemTime::now();
-    let mut data = open_directory(&config)?;
-    let (mut listeners, rpc_listener) = Listeners::bind(&config, &data, &shutdown)?;
+    let mut data = open_directory(config)?;
+    let (mut listeners, rpc_listener) = Listeners::bind(config, &data, &shutdown)?;
     let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
-    let Some(genesis) = genesis::obtain(&config, &mut data, &listeners, &shutdown).await? else {
+    let Some(genesis) = genesis::obtain(config, &mut data, &listeners, &shutdown).await? else {
         return mark_stopped(&data);
     };
     let data = Arc::new(data);
     let Some((storage, mut logs)) =
-        Storage::open(&config, &data, genesis, readiness, &shutdown).await?
+        Storage::open(config, &data, genesis, readiness, &shutdown).await?
     else {
         return mark_stopped(&data);
     };
@@ -100,9 +106,9 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             }
         }
     }
-    let mut consensus = Consensus::start(&config, &listeners, &storage, logs, &shutdown).await?;
+    let mut consensus = Consensus::start(config, &listeners, &storage, logs, &shutdown).await?;
     let mut services = Services::start(
-        &config,
+        config,
         &listeners,
         &storage,
         &consensus,
@@ -124,7 +130,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         .as_ref()
         .is_err_and(|error| is_disk_full(error, &config.data_dir))
     {
-        services.report_full_disk().await;
+        services.send_last_heartbeat().await;
     }
     shutdown.cancel();
     if outcome.is_ok() {

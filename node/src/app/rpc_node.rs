@@ -9,11 +9,12 @@ use axolotl_engine::transactions::TransactionGossip;
 use axolotl_ledger::Tx;
 use axolotl_rpc::{NodeHandle, Upstream};
 
-use crate::{follow::Forwarding, node::Node, registry_link::ObeyedAuthority};
+use crate::{follow::Forwarding, health::Health, node::Node, registry_link::ObeyedAuthority};
 
 /// This node, as JSON-RPC uses it.
 pub(super) struct RpcNode {
     pub(super) node: Arc<Node>,
+    pub(super) health: Health,
     pub(super) transactions: TransactionGossip,
     pub(super) authority: Option<ObeyedAuthority>,
     pub(super) serves_followers: bool,
@@ -26,6 +27,10 @@ impl NodeHandle for RpcNode {
 
     fn status(&self) -> NodeSelfStatus {
         self.node.status()
+    }
+
+    fn full_status(&self) -> NodeSelfStatus {
+        self.health.full_status()
     }
 
     fn is_current(&self) -> bool {

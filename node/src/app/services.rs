@@ -1,9 +1,6 @@
 //! What runs on top of consensus: JSON-RPC, the link to the registry, and the upkeep of the node's data.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::SystemTime};
 
 use anyhow::Context;
 use axolotl_engine::engine::HANDOVER_TIMEOUT;
@@ -25,10 +22,13 @@ use crate::{
     catch_up::Pace,
     config::Config,
     follow, hang,
+    health::Health,
     history::History,
     node::Node,
     pool_sync, progress, prune,
-    registry_link::{RegistryLink, peers::PeerList, reports::Report},
+    registry_link::{
+        RegistryLink, full_disk, outlook::RegistryOutlook, peers::PeerList, reports::Report,
+    },
     repair,
     resources::ResourceMeter,
     scrub,
@@ -40,6 +40,7 @@ use crate::{
 pub(super) struct Services {
     pub(super) tasks: Tasks,
     node: Arc<Node>,
+    health: Health,
     /// Cancelled when JSON-RPC has answered its last call.
     answered: CancellationToken,
 }
@@ -58,10 +59,17 @@ impl Services {
         let (history, history_requests) = History::open(config.retention, Arc::clone(data));
         let node = Arc::new(assemble(config, listeners, storage, consensus, history));
         let node = || Arc::clone(&node);
-        listeners.publish(node(), Arc::clone(&consensus.meters.exported));
+        let registry = listeners.registry.as_ref();
+        let health = Health {
+            node: node(),
+            readiness: listeners.readiness.subscribe(),
+            registry: registry.map(|registry| RegistryOutlook::new(registry, chain.clone())),
+        };
+        listeners.publish(health.clone(), Arc::clone(&consensus.meters.exported));
         let mut services = Self {
             tasks: Tasks::default(),
             node: node(),
+            health,
             answered: CancellationToken::new(),
         };
         let (readiness, rpc_address) = (&listeners.readiness, rpc.local_addr()?);
@@ -154,6 +162,9 @@ impl Services {
             registered: peers.subscribe(),
             configured: admission::configured(config)?,
         }));
+        if let Some(outlook) = self.health.registry.clone() {
+            self.tasks.spawn(outlook.run());
+        }
         if let Some(registry) = registry {
             self.tasks.spawn(registry.report(Report {
                 node: Arc::clone(&self.node),
@@ -179,6 +190,7 @@ impl Services {
             chain: storage.chain.clone(),
             txpool: storage.txpool.clone(),
             node: Arc::new(RpcNode {
+                health: self.health.clone(),
                 node: Arc::clone(&self.node),
                 transactions: consensus.transactions.clone(),
                 authority: storage.authority.clone(),
@@ -234,13 +246,9 @@ impl Services {
         self.tasks.shutdown().await;
     }
 
-    /// Sends a last heartbeat with the free space. Under systemd the registry sees no exit code, and the next start may fail before it
-    /// registers.
-    pub(super) async fn report_full_disk(&self) {
-        const HEARTBEAT_TIME: Duration = Duration::from_millis(500);
-        self.node.resources.expire();
-        self.node.prompt.notify_one();
-        tokio::time::sleep(HEARTBEAT_TIME).await;
+    /// See [`full_disk::send_last_heartbeat`].
+    pub(super) async fn send_last_heartbeat(&self) {
+        full_disk::send_last_heartbeat(&self.node).await;
     }
 }
 

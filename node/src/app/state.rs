@@ -10,6 +10,7 @@ use std::{
 };
 
 use axolotl_chain::{CacheWarmUp, Chain, GenesisState, StorageOptions};
+use axolotl_common::health::Unready;
 use axolotl_engine::sync::SyncMode;
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::DataDir;
@@ -17,12 +18,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::genesis::{download, executes_all};
-use crate::{
-    admin::{Readiness, Starting},
-    config::Config,
-    node::Node,
-    registry_link::RegistryLink,
-};
+use crate::{admin::Readiness, config::Config, node::Node, registry_link::RegistryLink};
 
 /// Genesis documents above this size, bytes, are not read by a node that joins: their accounts take seconds to write, or minutes.
 const LARGE_GENESIS: u64 = 32 << 20;
@@ -76,7 +72,7 @@ pub(super) async fn open_chain(
         Chain::open(&dir, spec, genesis, options, &mut |replay| {
             // The genesis is loaded. A replay can take far longer than replacing this node.
             drop(loading.take());
-            let progress = Starting::ReplayingBlocks {
+            let progress = Unready::ReplayingBlocks {
                 done: replay.replayed_blocks,
                 total: replay.total_blocks,
             };

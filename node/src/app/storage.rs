@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use axolotl_chain::Chain;
-use axolotl_common::NodeId;
+use axolotl_common::{NodeId, health::Unready};
 
 use axolotl_engine::{
     engine::{PreviousRunState, repair_from_log},
@@ -21,7 +21,7 @@ use super::{
     state,
 };
 use crate::{
-    admin::{Readiness, Starting},
+    admin::Readiness,
     config::Config,
     registry_link::{ObeyedAuthority, directives::last_directive},
 };
@@ -60,7 +60,7 @@ impl Storage {
         let mut spec = ChainSpec::with_state_root(head.document, head.state_root)?;
         Arc::make_mut(&mut spec).excerpt = excerpt;
         genesis::warn_about(&spec, head.funds.has_dev_accounts);
-        let replaying = Starting::ReplayingBlocks { done: 0, total: 0 };
+        let replaying = Unready::ReplayingBlocks { done: 0, total: 0 };
         readiness.send_replace(Readiness::Starting(replaying));
         let Some(chain) =
             state::open_chain(config, &spec, data, loading, readiness, shutdown).await?
@@ -79,7 +79,7 @@ impl Storage {
         if let Some(reason) = &previous.volume_unfit_reason {
             tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
-        readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
+        readiness.send_replace(Readiness::Starting(Unready::ReadingJournal));
         let (txpool, readmission) = open_pool(config, data, &chain).await?;
         let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.mandate)
             .map(|authority| authority.following(chain.subscribe()));

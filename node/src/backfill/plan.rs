@@ -240,7 +240,12 @@ impl Planner {
 
     /// Finds the slow sources among those of one round. Only a comparison can, because this node's
     /// own line may be slow.
-    pub(super) fn compare_speeds(&mut self, chunks: &[Chunk], timings: &[FetchTiming], now: Instant) {
+    pub(super) fn compare_speeds(
+        &mut self,
+        chunks: &[Chunk],
+        timings: &[FetchTiming],
+        now: Instant,
+    ) {
         let speeds = timings.iter().map(FetchTiming::bytes_per_second);
         let best_speed = speeds.fold(0.0, f64::max);
 

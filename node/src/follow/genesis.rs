@@ -8,7 +8,10 @@ use std::{
 };
 
 use axolotl_chain::{EpochWalkDryRun, RawBlock, ServedBlock};
-use axolotl_common::Hash;
+use axolotl_common::{
+    Hash,
+    health::{NoGenesis, Unready},
+};
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
@@ -33,10 +36,7 @@ use super::{
     Follower,
     endpoint::{Endpoint, Trouble},
 };
-use crate::{
-    admin::{NoGenesis, Readiness, Starting},
-    config::Config,
-};
+use crate::{admin::Readiness, config::Config};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A longer document is downloaded only if no upstream gives a shorter one or a summary, so that a liar cannot delay the others.
@@ -121,7 +121,7 @@ pub(crate) async fn fetch(
                 misses.push(format!("{upstream} {miss}"));
             }
         }
-        let why = Starting::AwaitingGenesis(NoGenesis::Upstreams { upstreams: misses });
+        let why = Unready::AwaitingGenesis(NoGenesis::Upstreams { upstreams: misses });
         warnings.log(|| tracing::warn!("{why}"));
         readiness.send_replace(Readiness::Starting(why));
         sleep(RETRY_INTERVAL).await;

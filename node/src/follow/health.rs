@@ -5,12 +5,13 @@ use std::time::{Duration, SystemTime};
 use axolotl_chain::Chain;
 use axolotl_common::{
     Height,
+    health::Unready,
     registry_api::{CatchUpProgress, ChainHalt},
 };
 use axolotl_rpc::followers::protocol::MAX_NEW_BLOCKS;
 
 use super::Follower;
-use crate::admin::{Readiness, Starting};
+use crate::admin::Readiness;
 
 /// How far this machine's clock may be ahead of the validators'.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
@@ -27,10 +28,10 @@ pub(crate) fn readiness(
         None => Readiness::Ready,
         // Pruning only explains why the follower is behind. If it made the follower unready, any
         // upstream could do so by a claim.
-        Some(Starting::FetchingBlocks { height, .. } | Starting::Stale { height, .. })
+        Some(Unready::FetchingBlocks { height, .. } | Unready::Stale { height, .. })
             if is_blocked_by_pruning =>
         {
-            Readiness::Starting(Starting::BlocksPruned { height })
+            Readiness::Starting(Unready::BlocksPruned { height })
         }
         Some(obstacle) => Readiness::Starting(obstacle),
     }
@@ -41,11 +42,11 @@ fn obstacle(
     chain: &Chain,
     step: Option<CatchUpProgress>,
     halt: Option<&ChainHalt>,
-) -> Option<Starting> {
+) -> Option<Unready> {
     let height = chain.head().height();
     if let Some(signed) = follower.abandonment.record() {
         let (epoch, base) = (signed.record.number, signed.record.base_height);
-        return Some(Starting::AbandonedTimeline {
+        return Some(Unready::AbandonedTimeline {
             epoch,
             base,
             height,
@@ -61,7 +62,7 @@ fn obstacle(
                 roster.head_of(index).err()?
             ))
         });
-        return Some(Starting::NoUpstream {
+        return Some(Unready::NoUpstream {
             upstreams: troubles.collect(),
         });
     };
@@ -75,15 +76,15 @@ fn obstacle(
     };
     if chain.lacks_state() || height < trusted || announced.0.saturating_sub(height.0) > lag {
         return Some(match step {
-            Some(step @ CatchUpProgress::State { .. }) => Starting::CopyingState { step },
-            _ => Starting::FetchingBlocks {
+            Some(step @ CatchUpProgress::State { .. }) => Unready::CopyingState { step },
+            _ => Unready::FetchingBlocks {
                 height,
                 target: announced.max(trusted),
             },
         });
     }
     let seconds = staleness(chain, halt)?.as_secs();
-    Some(Starting::Stale { height, seconds })
+    Some(Unready::Stale { height, seconds })
 }
 
 /// Returns the age of the head if even an idle chain would have a newer one. Its timestamp counts too, or an upstream could

@@ -15,7 +15,7 @@ use axolotl_common::{
     registry_api::{
         AcceptedChangeResponse, ConsensusFailure, ControlAnswer, DiscoverResponse, FrontierRequest,
         FrontierResponse, HealthResponse, Heartbeat, MAX_HISTORY_ANSWER_BYTES, MembershipResponse,
-        Notice, Problem, RegisterRequest, RegisterResponse, control_path, problem,
+        Notice, Problem, RegisterRequest, RegisterResponse, StatusResponse, control_path, problem,
     },
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
@@ -202,6 +202,8 @@ struct Inner {
     /// Counter of the last signed call. Held while a signed call is under way, because the
     /// registry takes counters only in order.
     counter: Mutex<u64>,
+    /// Why the last registration or heartbeat has failed, until a heartbeat is accepted.
+    presence_failure: parking_lot::Mutex<Option<String>>,
 }
 
 /// Calls one registry in the name of one key. Clones are cheap, and share the counter and the choice of replica.
@@ -270,6 +272,7 @@ impl RegistryClient {
             key,
             join_token_file,
             counter: Mutex::new(0),
+            presence_failure: parking_lot::Mutex::default(),
         })))
     }
 
@@ -379,6 +382,10 @@ impl RegistryClient {
                 file.display()
             );
         }
+
+        if let Err(error) = &answer {
+            *self.0.presence_failure.lock() = Some(error.to_string());
+        }
         answer
     }
 
@@ -387,7 +394,19 @@ impl RegistryClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn heartbeat(&self, beat: &Heartbeat) -> Result<HealthResponse, CallError> {
-        self.post(Call::post("/health", beat)?).await
+        let answer = self.post(Call::post("/health", beat)?).await;
+        *self.0.presence_failure.lock() = answer.as_ref().err().map(ToString::to_string);
+        answer
+    }
+
+    /// Returns why the registry does not get this node's heartbeats.
+    pub(super) fn presence_failure(&self) -> Option<String> {
+        self.0.presence_failure.lock().clone()
+    }
+
+    /// Returns the state of the whole network.
+    pub(super) async fn status(&self) -> Result<StatusResponse, CallError> {
+        self.get("/status").await
     }
 
     /// Asks for the frontier after a registration or heartbeat has failed with `error`. Without it,
@@ -455,6 +474,12 @@ impl RegistryClient {
     pub async fn report_failure(&self, report: &ConsensusFailure) -> Result<String, CallError> {
         let answer = self.post(Call::post("/consensus-failure", report)?).await;
         answer.map(|accepted: Notice| accepted.message)
+    }
+
+    /// Reports that this node exits because its disk is full.
+    pub(super) async fn report_full_disk(&self) -> Result<(), CallError> {
+        let call = Call::post("/disk-full", &serde_json::json!({}))?;
+        self.send_counted(call).await.map(drop)
     }
 
     /// Asks the registry to take this node out of the validators, and then to stop it.

@@ -14,9 +14,11 @@
 //! | [`loading`] | keeps the node registered while it loads such a genesis |
 //! | [`presence`] | keeps the node registered and its heartbeats going |
 //! | [`reports`] | contents of heartbeats, and immediate reports |
+//! | [`full_disk`] | reports an exit on a full disk |
 //! | [`control`] | reads directives from a stream, and checks them |
 //! | [`directives`] | executes directives |
 //! | [`peers`] | the signed list of admitted nodes |
+//! | [`outlook`] | the registry's view of this node's owner, for that owner |
 //! | [`readers`] | stored history, which the registry relays |
 
 pub mod authority;
@@ -26,7 +28,9 @@ pub(crate) mod directives;
 mod download;
 pub(crate) mod drain;
 mod end;
+pub(crate) mod full_disk;
 mod loading;
+pub(crate) mod outlook;
 pub(crate) mod peers;
 pub mod presence;
 mod readers;

@@ -6,6 +6,7 @@ use axolotl_chain::Chain;
 use axolotl_common::{
     KeyPair, NodeId, ProcessId, VolumeId, Zone,
     genesis::GenesisDocument,
+    health::{NoGenesis, Unready},
     registry_api::{RegisterRequest, Role},
 };
 use axolotl_storage::DataDir;
@@ -17,7 +18,7 @@ use super::{
     directives::last_directive, register_until_alone, register_until_genesis,
 };
 use crate::{
-    admin::{NoGenesis, Readiness, Starting},
+    admin::Readiness,
     config::{Config, RegistrySettings},
     release::VERSIONS,
 };
@@ -132,7 +133,7 @@ impl RegistryLink {
     ) -> anyhow::Result<Option<(GenesisDocument, NodeId)>> {
         let progress = |text: &str| {
             let registry = text.to_owned();
-            let why = Starting::AwaitingGenesis(NoGenesis::Registry { registry });
+            let why = Unready::AwaitingGenesis(NoGenesis::Registry { registry });
             tracing::info!("{why}");
             readiness.send_replace(Readiness::Starting(why));
         };
@@ -158,7 +159,7 @@ impl RegistryLink {
         let request = self.request_with(label.clone(), chain);
         let is_validator = chain.head().validators.contains(&self.me.key.public());
         let progress = |error: &CallError| {
-            let why = Starting::KeyInUse {
+            let why = Unready::KeyInUse {
                 registry: error.to_string(),
             };
             tracing::warn!("{why}");

@@ -22,10 +22,11 @@ use super::{
     Presence, PresenceUpdate, RegistryClient, RegistryLink,
     control::{self, DirectiveContext, LastDirective},
     directives::{DIRECTIVE_RECORD, Servant},
+    full_disk,
     peers::PeerList,
     readers,
 };
-use crate::{node::Node, tasks::Tasks, ticks};
+use crate::{node::Node, resources::is_disk_full, tasks::Tasks, ticks};
 
 /// Updates and directives that may wait; further updates are dropped, further directives wait in the
 /// stream.
@@ -139,7 +140,7 @@ impl RegistryLink {
             let servant = Servant {
                 client: this.client.clone(),
                 authority,
-                node: report.node,
+                node: Arc::clone(&report.node),
                 peers,
                 prompt,
                 shutdown: report.shutdown,
@@ -148,7 +149,13 @@ impl RegistryLink {
             tasks.spawn(servant.obey(received));
         }
         while let Some(ended) = tasks.join_next().await {
-            ended??;
+            if let Err(error) = ended? {
+                // Returning ends the heartbeats, so the last one has to be sent first.
+                if is_disk_full(&error, report.node.data.path()) {
+                    full_disk::send_last_heartbeat(&report.node).await;
+                }
+                return Err(error);
+            }
         }
         Ok(())
     }

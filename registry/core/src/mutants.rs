@@ -147,4 +147,13 @@ axolotl_common::mutants! {
     ArchivedHeadWithheld,
     /// The strict status check counts healthy nodes instead of seats.
     SeatsNotCounted,
+    /// A node that was started by hand, and replaced because its votes did not arrive, gets no seat
+    /// until somebody restarts it.
+    MutedUntilRestart,
+    /// A spare counts as ready although only its own owner's validator reaches it.
+    CutOffSpareCounts,
+    /// A validator that was started by hand keeps its seat in a crash loop.
+    HandStartedLoopIgnored,
+    /// The registry learns of a full disk only from heartbeats.
+    FullDiskExitIgnored,
 }

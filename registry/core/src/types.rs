@@ -17,7 +17,6 @@ pub mod node;
 pub mod owner_refusal;
 pub mod plan;
 pub mod platform;
-pub mod policy;
 pub mod rate;
 pub mod reason;
 pub mod recovery_state;
@@ -29,3 +28,5 @@ pub mod rules;
 pub mod stored;
 pub mod text;
 pub mod timings;
+
+pub use axolotl_common::health::policy;

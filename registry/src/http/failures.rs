@@ -1,9 +1,13 @@
-//! Reports that no block is decided.
+//! Reports of failures: no block is decided, or a disk is full.
 
 use axolotl_common::registry_api::{ConsensusFailure, Notice, Problem};
 use axum::{Json, extract::State, http::StatusCode};
 
-use super::{Api, call::ReportCall, error::ApiError};
+use super::{
+    Api,
+    call::{Call, ReportCall},
+    error::ApiError,
+};
 
 /// Report a stalled chain
 ///
@@ -28,4 +32,24 @@ pub(super) async fn consensus_failure(
     };
     let answer = api.registry.consensus_failure(signed, report).await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
+}
+
+/// Report an exit on a full disk
+///
+/// Signed by the node's key. A node that cannot write fails before it registers or sends a
+/// heartbeat, so it reports this at each such exit. The call does not count as a heartbeat.
+#[utoipa::path(
+    post, path = "/disk-full", tag = "nodes",
+    responses(
+        (status = 204, description = "recorded"),
+        (status = 401, body = Problem, description = "unsigned, or clock skew"),
+        (status = 404, body = Problem, description = "unknown key: register first"),
+        (status = 409, body = Problem, description = "replayed counter"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
+    )
+)]
+pub(super) async fn disk_full(State(api): State<Api>, call: Call) -> Result<StatusCode, ApiError> {
+    call.mutating()?;
+    api.registry.disk_full(call.signed(&api)?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

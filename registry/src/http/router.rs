@@ -39,6 +39,7 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(nodes::discover))
         .routes(routes!(nodes::health, nodes::heartbeat))
         .routes(routes!(failures::consensus_failure))
+        .routes(routes!(failures::disk_full))
         .routes(routes!(control::control))
         .merge(
             OpenApiRouter::new()

@@ -57,6 +57,8 @@ pub(crate) fn reasons() -> Vec<Notice> {
         NodeStateReason::JustCaughtUp,
         NodeStateReason::Behind,
         NodeStateReason::OtherProtocol,
+        NodeStateReason::DiskFull,
+        NodeStateReason::CutOff,
     ])
 }
 

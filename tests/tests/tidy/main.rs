@@ -103,7 +103,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 23] = [
+const NODE_MODULES: [(&str, &[&str]); 24] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
@@ -125,6 +125,7 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
             "resources",
         ],
     ),
+    ("health", &["admin", "node", "registry_link", "resources"]),
     ("hang", &["node", "ticks"]),
     ("progress", &["ticks"]),
     ("prune", &["config", "history", "node"]),
@@ -139,7 +140,14 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
     (
         "registry_link",
         &[
-            "admin", "config", "history", "node", "release", "tasks", "ticks",
+            "admin",
+            "config",
+            "history",
+            "node",
+            "release",
+            "resources",
+            "tasks",
+            "ticks",
         ],
     ),
     ("app", &[ALL]),

@@ -27,7 +27,7 @@ use sim::{
     failovers::Witnesses,
     fleets, floors, forecasts, histories, liveness,
     losses::random_loss,
-    lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
+    lost_votes, members, outages, owners, random_setup, run, schedules, thefts, vetoes,
     world::{Setup, heavy::Heavy},
 };
 
@@ -1104,5 +1104,61 @@ fn detects_a_strict_health_check_counting_healthy_nodes_instead_of_seats() {
         "green",
         3,
         fleets::seat_unapproved,
+    );
+}
+
+// Members whose nodes are started by hand.
+
+#[test]
+fn detects_a_replaced_validator_that_needs_a_restart_to_be_a_spare() {
+    finds(
+        OfRegistry::MutedUntilRestart,
+        "return",
+        2,
+        members::lost_peers,
+    );
+}
+
+#[test]
+fn detects_a_spare_that_counts_although_it_is_cut_off() {
+    finds(
+        OfRegistry::CutOffSpareCounts,
+        "green",
+        2,
+        members::spare_behind_its_validator,
+    );
+}
+
+#[test]
+fn detects_a_hand_started_validator_that_keeps_its_seat_in_a_crash_loop() {
+    finds(OfRegistry::HandStartedLoopIgnored, "take_over", 8, |seed| {
+        but(&["green"], members::full_disk(seed, true))
+    });
+}
+
+#[test]
+fn detects_a_full_disk_that_only_a_heartbeat_could_report() {
+    finds(OfRegistry::FullDiskExitIgnored, "full_disk", 2, |seed| {
+        members::full_disk(seed, false)
+    });
+}
+
+#[test]
+fn detects_a_node_that_stays_unfit_because_it_has_lost_its_seat() {
+    finds(
+        Mutant::UnfitWithoutSeat,
+        "return",
+        3,
+        members::reverted_disk,
+    );
+}
+
+#[test]
+fn detects_a_node_that_forgets_lost_votes_in_an_earlier_epoch_without_a_seat() {
+    finds(
+        Mutant::SeatlessLossForgotten,
+        "forgotten_loss",
+        3,
+        members::reverted_disk,
     );
 }

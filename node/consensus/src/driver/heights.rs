@@ -308,6 +308,17 @@ impl Driver {
             return Ok(());
         }
 
+        // A node that lost votes, and then its seat, asks too. Otherwise it would stay unfit for
+        // ever, and never serve as a spare.
+        if !current.committee.contains(&me) && !mutant!(UnfitWithoutSeat) {
+            self.amnesia_check
+                .recheck_without_seat(&me, &current.height_start);
+            if self.amnesia_check.is_rechecking_loss() {
+                self.ask_for_highest_votes();
+                return Ok(());
+            }
+        }
+
         // If the chain is proven to have passed this height ("behind the frontier"), the core
         // follows the rounds without signing, and may lock blocks that this node never
         // precommitted. So save the real lock from the log, for a recovery.

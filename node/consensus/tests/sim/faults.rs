@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     byzantine::ActorKind, disk_faults::DiskFault, histories::HistoryStep, liveness::LastingFault,
-    losses::LossFault, machine::FleetFault, net::Micros, vetoes::Pacing,
+    losses::LossFault, machine::FleetFault, members::MemberFault, net::Micros, vetoes::Pacing,
 };
 
 /// One fault.
@@ -88,6 +88,8 @@ pub(crate) enum Fault {
     Loss(LossFault),
     /// Faults of the nodes that a registry runs.
     Fleet(FleetFault),
+    /// Faults of the nodes that members start by hand.
+    Member(MemberFault),
 }
 
 /// What a record in the short form does.

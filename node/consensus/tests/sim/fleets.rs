@@ -483,6 +483,7 @@ pub(super) fn setup(
         guarded: false,
         owned: false,
         charter: None,
+        is_hand_started: false,
         copying: None,
         traced: false,
     }

@@ -23,6 +23,7 @@ pub(crate) mod liveness;
 pub(crate) mod losses;
 pub(crate) mod lost_votes;
 pub(crate) mod machine;
+pub(crate) mod members;
 pub(crate) mod net;
 pub(crate) mod node;
 pub(crate) mod outages;
@@ -74,6 +75,7 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
         guarded: false,
         owned: false,
         charter: None,
+        is_hand_started: false,
         copying: None,
         traced: false,
     }

@@ -1116,7 +1116,7 @@ fn peers_to_pass_over(
 }
 
 /// Returns the best peer to ask for a range. Peers that have the whole range are preferred, then
-/// those with fewer open requests, then those with fewer strikes, and then the faster ones.
+/// those with fewer open requests, then those with fewer failures, and then the faster ones.
 ///
 /// A peer that answers each request with a single block is never overdue. Without the last rule, it
 /// could get the rest of its range again and again.
@@ -1132,7 +1132,13 @@ fn best_peer(
         .filter(|(key, peer)| peer.can_serve(now, first_height) && !excluded.contains(*key))
         .min_by_key(|(key, peer)| {
             let lacks_end_of_range = peer.reported_height < last_height;
-            (lacks_end_of_range, peer.open_requests, peer.failure_count, Reverse(peer.bytes_per_second), **key)
+            (
+                lacks_end_of_range,
+                peer.open_requests,
+                peer.failure_count,
+                Reverse(peer.bytes_per_second),
+                **key,
+            )
         })
         .map(|(key, _)| *key)
 }

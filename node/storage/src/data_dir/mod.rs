@@ -270,6 +270,14 @@ impl DataDir {
         }
     }
 
+    /// Reads the node's key without locking the directory, which takes a write.
+    ///
+    /// # Errors
+    /// When the path is not a data directory, is damaged, or the password is wrong.
+    pub fn key_in(path: &Path, password: Option<&str>) -> Result<KeyPair, DataDirError> {
+        Ok(read_identity(path, password)?.0)
+    }
+
     /// Reads the label that a directory keeps, also while a node runs on it.
     ///
     /// # Errors

@@ -117,6 +117,19 @@ impl NodeInputs<'_> {
         })
     }
 
+    /// `POST /disk-full`: records that the node that signed exits because its disk is full.
+    pub fn report_full_disk(
+        &mut self,
+        at: ClockReadings,
+        signed: VerifiedCaller,
+    ) -> InputOutcome<Result<(), CallError>> {
+        self.core.turn(at, |core, _| {
+            let nodes = &mut core.cluster.kernel.nodes;
+            nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
+            Ok(nodes.note_full_disk(at.now, &signed.key)?)
+        })
+    }
+
     /// Drains a node at its own request: it leaves the validators and is stopped, and its data is
     /// kept.
     pub fn leave(

@@ -130,7 +130,7 @@ pub(crate) fn health(
             .chain()
             .map(|chain| chain.validators.epoch())
             .unwrap_or_default(),
-        role: state.role(&node.record),
+        role: candidates::role(state, &node.record, now),
         heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, is_awaited(state, node)),
     })
 }
@@ -187,7 +187,7 @@ fn reporting_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
 pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
     let nodes: Vec<DiscoveredNode> = reporting_nodes(state, now)
         .into_iter()
-        .map(|node| discovered_node(state, node))
+        .map(|node| discovered_node(state, node, now))
         .collect();
     DiscoverResponse {
         count: nodes.len(),
@@ -199,7 +199,7 @@ pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
     }
 }
 
-fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
+fn discovered_node(state: &KernelState, node: &Node, now: Now) -> DiscoveredNode {
     let (address, port) = first_address(&node.record);
     let heartbeat = node.volatile.last_heartbeat.as_ref();
     DiscoveredNode {
@@ -208,7 +208,7 @@ fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
         address,
         port,
         multiaddrs: dialable_addresses(state, &node.record),
-        role: state.role(&node.record),
+        role: candidates::role(state, &node.record, now),
         is_leader: state.validator_conduct.leader() == Some(&node.record.label),
         height: heartbeat.map(|(_, beat)| beat.height).unwrap_or_default(),
     }

@@ -2,6 +2,7 @@
 
 pub mod disk;
 pub mod liveness;
+pub(crate) mod restarts;
 pub mod tokens;
 
 use std::{
@@ -14,9 +15,12 @@ use axolotl_common::{
     registry_api::{BlockRetentionReport, DataBudget, Directive, HUNG, Heartbeat},
 };
 
-use self::disk::{DiskForecastContext, DiskTrend};
+use self::{
+    disk::{DiskForecastContext, DiskTrend},
+    restarts::RestartStreak,
+};
 use crate::{
-    Now,
+    Now, mutant,
     types::{
         effect::{ClockReadings, Effect, EffectCollector},
         node::NodeRecord,
@@ -32,6 +36,9 @@ pub const MAX_DIRECTIVES: usize = 8;
 
 /// A disk with less free space counts as full: a node can use this much between two heartbeats.
 const FULL_BELOW_BYTES: u64 = 16 << 20;
+/// How long a disk counts as full after its node has exited because of it, whatever the next process
+/// reports. Under a quota, writes fail although the file system shows free space.
+const FULL_DISK_EXIT_TTL: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Returns the last heartbeat of the node's current process, however old it is.
@@ -179,6 +186,9 @@ impl RegisteredNodes {
             node.volatile.last_heartbeat = None;
             node.volatile.caught_up_since = None;
             node.volatile.highest_request_counter = record.last_registration_counter;
+            if let Some(now) = registered_at {
+                node.volatile.restarts.note_restart(now);
+            }
         }
         node.volatile.highest_request_counter = node
             .volatile
@@ -371,8 +381,12 @@ impl RegisteredNodes {
 
         // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
         // no resources in its first second, and that must not clear the alert about its disk.
+        let has_just_exited_on_full_disk = volatile
+            .full_disk_exit_at
+            .is_some_and(|exited_at| at.now < exited_at + FULL_DISK_EXIT_TTL);
         if let Some(resources) = heartbeat.resources
             && resources.disk_total_bytes > 0
+            && !has_just_exited_on_full_disk
         {
             volatile.free_disk_bytes = Some(resources.disk_free_bytes);
             volatile.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
@@ -394,6 +408,20 @@ impl RegisteredNodes {
         }
 
         volatile.last_heartbeat = Some((at.now, heartbeat));
+    }
+
+    /// Records that a node exits because its disk is full. That is no sign of life, or a validator
+    /// that fails at every start would never be replaced.
+    ///
+    /// # Errors
+    /// When the key is unknown.
+    pub(crate) fn note_full_disk(&mut self, now: Now, key: &PublicKey) -> Result<(), CallRefusal> {
+        let node = self.by_key_mut(key).ok_or(CallRefusal::UnknownKey)?;
+        if !mutant!(FullDiskExitIgnored) {
+            node.volatile.free_disk_bytes = Some(0);
+            node.volatile.full_disk_exit_at = Some(now);
+        }
+        Ok(())
     }
 
     /// Drops the reports of an instance that exited: they say nothing about its next process.
@@ -473,6 +501,10 @@ pub struct VolatileNodeState {
     pub free_disk_bytes: Option<u64>,
     /// Identifies the file system to which `free_disk_bytes` refers.
     pub(crate) disk_id: Option<u32>,
+    /// When the node last reported that it exits because its disk is full.
+    pub(crate) full_disk_exit_at: Option<Now>,
+    /// The node's latest restarts.
+    pub(crate) restarts: RestartStreak,
     /// Since when the node's heartbeats say that it is hung.
     pub hung_since: Option<Now>,
     /// The rate limit on the node's requests.
@@ -504,6 +536,8 @@ impl VolatileNodeState {
             hung_since: None,
             free_disk_bytes: None,
             disk_id: None,
+            full_disk_exit_at: None,
+            restarts: RestartStreak::default(),
             highest_request_counter: record.last_registration_counter,
             last_heartbeat: None,
             last_reported_head: Height(0),

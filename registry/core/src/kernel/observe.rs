@@ -9,6 +9,7 @@ pub(crate) mod cordon;
 mod exits;
 pub(crate) mod fences;
 pub(crate) mod forming;
+pub(crate) mod hand_started;
 pub(crate) mod inhibitors;
 pub(crate) mod observed_instances;
 pub(crate) mod owners;

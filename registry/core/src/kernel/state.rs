@@ -7,8 +7,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use axolotl_common::{
     CommitCertificate, Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
-    genesis::GenesisError,
-    registry_api::{NodeState, Role},
+    genesis::GenesisError, registry_api::NodeState,
 };
 
 use crate::{
@@ -586,32 +585,6 @@ impl KernelState {
         }
 
         verdicts
-    }
-
-    /// Returns the role of a node. Before the genesis, all nodes but observers count as validators.
-    pub fn role(&self, record: &NodeRecord) -> Role {
-        if record.is_observer {
-            return Role::Observer;
-        }
-        let chain = self.membership.chain();
-        if chain.is_none_or(|chain| chain.validators.contains(&record.public_key)) {
-            return Role::Validator;
-        }
-
-        let is_in_reserve = self.fleet.surplus().contains_key(&record.label)
-            || self.feature_requests.spares.contains(&record.label)
-            || (self.is_cordoned(&record.label) && self.may_validate(record))
-            || self.is_endorsed(&record.as_member());
-        let is_caught_up = self
-            .nodes
-            .all()
-            .get(&record.label)
-            .is_some_and(|node| node.volatile.caught_up_since.is_some());
-        if is_in_reserve && is_caught_up {
-            Role::Standby
-        } else {
-            Role::Learner
-        }
     }
 
     /// Returns a node's failure domain, which is its zone. If it has none and all nodes are started

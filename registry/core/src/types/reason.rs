@@ -178,6 +178,10 @@ pub enum NodeStateReason {
     OtherProtocol,
     /// The node's data directory vanished while the node was running.
     DataLost,
+    /// The node has no room for its data.
+    DiskFull,
+    /// No validator reaches the node, except perhaps those of its own owner.
+    CutOff,
 }
 
 impl NodeStateReason {
@@ -206,6 +210,8 @@ impl fmt::Display for NodeStateReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DataLost => f.write_str("its data directory has vanished"),
+            Self::DiskFull => f.write_str("its disk is full"),
+            Self::CutOff => f.write_str("it is cut off from the other validators; check its network"),
             Self::KeyReplaced { successor: by } => write!(f, "replaced by another key, registered as {by}"),
             Self::Vacant => f.write_str("the seat is vacant"),
             Self::RevokedByOwner => f.write_str("revoked by its owner"),

@@ -25,7 +25,7 @@ use crate::{
         fleet::lifecycle::ManagedNode,
         frontier,
         nodes::{Node, disk::DAY, liveness::LivenessVerdict},
-        observe::{forming, owners},
+        observe::{candidates, forming, hand_started, owners},
         state::KernelState,
     },
     types::{instance::StoredManagedNode, reason::NodeStateReason, text::rfc3339},
@@ -115,7 +115,15 @@ fn node_status(
     let managed = state.fleet.managed_of(record);
 
     let (address, port) = first_address(record);
-    let role = state.role(record);
+    let role = candidates::role(state, record, now);
+    // A node that sends heartbeats looks sound, so say why it cannot keep or take a seat.
+    if verdict.reason.is_none() {
+        verdict.reason = match role {
+            Role::Learner => hand_started::find_obstacle(state, node, now),
+            _ => hand_started::is_crash_looping(state, node, now)
+                .then_some(NodeStateReason::CrashLoop),
+        };
+    }
     // One that is cut off from the others does not know yet that its seat went to another node.
     let votes = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
     let is_gone = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
@@ -143,11 +151,11 @@ fn node_status(
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
         state_explanation: verdict.reason.as_ref().map(detail).map(|detail| {
             match node.free_bytes_if_disk_full() {
-                Some(free) => format!(
+                Some(free) if verdict.reason != Some(NodeStateReason::DiskFull) => format!(
                     "{detail}; its disk is full (last report: {} MB free)",
                     free / 1_000_000
                 ),
-                None => detail,
+                _ => detail,
             }
         }),
         voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),

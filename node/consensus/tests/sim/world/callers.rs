@@ -54,7 +54,8 @@ impl World {
             return Ok(());
         }
         process.machine = Some(machine.clone());
-        let found = self.nodes.iter().map(|node| ListedInstance {
+        let known = self.nodes.iter().filter(|_| !self.setup.is_hand_started);
+        let found = known.map(|node| ListedInstance {
             instance: Instance {
                 node: NodeId::numbered(node.number as u64 + 1),
                 spawn_attempt: 0,
@@ -133,7 +134,8 @@ impl World {
         process[0] = u8::try_from(node).unwrap();
         process[8..].copy_from_slice(&boot.to_be_bytes());
         let number = node + 1;
-        let token = TokenId::Instance(NodeId::numbered(number as u64));
+        let instance = TokenId::Instance(NodeId::numbered(number as u64));
+        let token = (!self.setup.is_hand_started).then_some(instance);
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(number as u64)),
             wants_first_genesis_seat: false,
@@ -161,7 +163,7 @@ impl World {
             request_counter: counter,
         };
         let registered = self.input(which, false, |core, at| {
-            core.nodes().register(at, signed, Some(&token), &request)
+            core.nodes().register(at, signed, token.as_ref(), &request)
         })?;
         match registered {
             None => return Ok(()),
@@ -233,7 +235,7 @@ impl World {
                 .collect(),
             ..beat
         };
-        if self.setup.fleet.is_some() {
+        if self.setup.fleet.is_some() || self.setup.is_hand_started {
             self.report_others(node, &mut beat);
         }
         let key = self.nodes[node].key.public();
@@ -442,7 +444,11 @@ impl World {
             reachable_peers: others.map(|other| other.key.public()).collect(),
             syncing: running.syncing,
             catch_up_progress: None,
-            resources: self.resources(node),
+            resources: if self.setup.is_hand_started {
+                Some(self.disk_usage(node))
+            } else {
+                self.resources(node)
+            },
             last_commit_age_ms: None,
             commit_stats: None,
             voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),

@@ -124,6 +124,7 @@ impl World {
             Fault::Params { reward, holders } => self.change_params(reward, holders)?,
             Fault::Loss(fault) => self.loss_fault(fault)?,
             Fault::Fleet(fault) => self.fleet_fault(fault)?,
+            Fault::Member(fault) => self.member_fault(fault)?,
         }
         Ok(())
     }

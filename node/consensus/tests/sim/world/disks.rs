@@ -134,6 +134,18 @@ impl World {
                 format!("unfit: {:?}", lost.evidence)
             }));
         }
+
+        // A node without a seat may get one back further on in the chain, where it has voted already.
+        let chain = &self.nodes[node].disk.chain;
+        let position = (chain.set.epoch(), chain.height());
+        if let (Some(loss), None) = (before.lost_votes, amnesia.lost_votes)
+            && !chain.set.contains(&self.nodes[node].key.public())
+            && position < loss.highest_affected_position
+        {
+            let what = format!("node {node} forgets {loss:?} at {position:?}");
+            return self.broken("forgotten_loss", what);
+        }
+
         if amnesia.lost_votes.is_some()
             && self.nodes[node].is_honest()
             && !self.nodes[node].has_forgotten()

@@ -66,6 +66,14 @@ impl World {
     pub(super) fn perform_one(&mut self, node: usize, effect: Effect) -> Result<(), Violation> {
         self.digest.add(self.now, node, &effect);
 
+        let is_write = matches!(
+            effect,
+            Effect::Append(_) | Effect::Flush | Effect::Commit { .. } | Effect::PersistAmnesia(_)
+        );
+        if is_write && self.fails_write(node)? {
+            return Ok(());
+        }
+
         let boot = self.nodes[node].boot;
         match effect {
             Effect::Append(record) => {

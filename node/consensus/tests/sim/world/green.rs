@@ -10,9 +10,9 @@ use crate::sim::{
     node::{Node, Reply},
 };
 
-const CHECK_INTERVAL: Micros = 4_000_000;
-/// For how long the check may pass wrongly (docs/readiness.md).
-const DETECTION_TIME: Micros = 30_000_000;
+pub(super) const CHECK_INTERVAL: Micros = 4_000_000;
+/// For how long the check may pass wrongly (docs/monitoring.md).
+pub(super) const DETECTION_TIME: Micros = 30_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct GreenWatch {

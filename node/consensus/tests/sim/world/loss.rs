@@ -39,6 +39,10 @@ impl World {
                 let Some(order) = self.admitted(node, from, order) else {
                     return Ok(());
                 };
+                // A node stores the number of a directive before it acts.
+                if self.fails_write(node)? {
+                    return Ok(());
+                }
                 if let Directive::Successor { epoch } = order {
                     self.report_successor(from, node, epoch);
                     return Ok(());

@@ -27,6 +27,7 @@ mod liveness;
 mod lives;
 mod loss;
 mod maintenance;
+mod members;
 mod offers;
 mod outages;
 mod owners;
@@ -288,6 +289,8 @@ pub(crate) struct Setup {
     pub(crate) owned: bool,
     /// The fault model, if the seats have owners with a charter and no thief: see `charters.rs`.
     pub(crate) charter: Option<FaultModel>,
+    /// Whether the registry fills seats without a runtime: see [`super::members`].
+    pub(crate) is_hand_started: bool,
     /// How nodes that are far behind take over the state of another one; `None` if they execute every block.
     pub(crate) copying: Option<Copying>,
     /// Whether a trace is kept.
@@ -362,6 +365,7 @@ pub(crate) struct World {
     witnessed: frontier::Witnessed,
     green: green::GreenWatch,
     lasting: liveness::Lasting,
+    members: members::Members,
     lives: u64,
     /// Nodes that ever met each start.
     met: BTreeMap<RegistryStart, BTreeSet<usize>>,
@@ -437,6 +441,7 @@ impl World {
             witnessed: frontier::Witnessed::default(),
             green: green::GreenWatch::default(),
             lasting: liveness::Lasting::default(),
+            members: members::Members::default(),
             lives: 0,
             met: BTreeMap::new(),
             answered: BTreeMap::new(),

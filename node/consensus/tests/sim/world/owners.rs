@@ -6,7 +6,7 @@ use axolotl_common::{
     registry_api::Directive,
 };
 
-use super::World;
+use super::{World, members::nodes_of};
 use crate::sim::{
     invariants::Violation,
     ledger::{Chain, authority, chain_ref, genesis_record, key, member},
@@ -116,6 +116,9 @@ impl World {
             node.disk.chain = Chain::of(record.clone(), self.setup.plan.quorum);
         }
         let spares: Vec<_> = match charter {
+            Some(_) if self.setup.is_hand_started => (0..n)
+                .flat_map(|owner| nodes_of(owner).map(|node| (node, owner)))
+                .collect(),
             Some(_) => (n..self.nodes.len()).zip((0..n).rev()).collect(),
             None => SPARES.into(),
         };

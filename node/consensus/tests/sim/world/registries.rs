@@ -299,6 +299,7 @@ impl World {
                 self.check_green(which)?;
                 self.reconcile(which)
             }
+            None if self.setup.is_hand_started => self.attend_members(which),
             None => Ok(()),
         }
     }

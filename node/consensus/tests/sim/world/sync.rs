@@ -72,6 +72,9 @@ impl World {
                 return Ok(());
             }
         }
+        if self.fails_write(node)? {
+            return Ok(());
+        }
         let before = self.place(node);
         for stored in blocks {
             if !self.apply(node, stored)? {

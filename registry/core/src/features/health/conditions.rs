@@ -35,7 +35,8 @@ pub use self::{
 pub const UNDECLARED: AlertPolicy =
     AlertPolicy::critical("AxolotlRuntimeUnreachable").with_delay_s(60);
 
-/// Returns every condition, with the advice for a platform.
+/// Returns every condition of the registry, with the advice for a platform. Nodes add
+/// [their own](axolotl_common::health::node::NodeFault::declarations).
 pub fn catalogue(platform: Platform) -> Vec<HealthConditionDeclaration> {
     [
         ChainFault::declarations(),
@@ -71,27 +72,8 @@ pub fn event_policy(code: &str) -> AlertPolicy {
 
 /// Returns a notice as a condition.
 pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
-    let Notice {
-        code,
-        message,
-        data,
-    } = notice.into();
-    let AlertPolicy {
-        severity,
-        alert_delay_s: delay_s,
-        fails_status_check_from: fails,
-        prometheus_alert_name: alert,
-    } = policy(&code).unwrap_or(UNDECLARED);
-    HealthCondition {
-        code,
-        message,
-        data,
-        node: None,
-        severity,
-        alert_delay_s: delay_s,
-        fails_status_check_from: fails,
-        prometheus_alert: alert.map(str::to_owned),
-    }
+    let notice = notice.into();
+    policy(&notice.code).unwrap_or(UNDECLARED).raise(notice)
 }
 
 /// Returns the conditions that a registry reports, or would report if it were of this release.

@@ -336,7 +336,7 @@ impl fmt::Display for Warning {
                     Some(zone) => write!(f, "if zone {zone} fails")?,
                     None => f.write_str("if the validators without a zone fail together")?,
                 }
-                write!(f, ", the chain halts until an operator steps in ({why}); see docs/readiness.md")
+                write!(f, ", the chain halts until an operator steps in ({why}); see docs/monitoring.md")
             }
             Self::MaintenanceExpired { zone } => write!(
                 f,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use axolotl_common::{NodeId, Zone, registry_api::Notice};
+use axolotl_common::{NodeId, Zone, health::DiskSpace, registry_api::Notice};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
@@ -24,8 +24,6 @@ use crate::{
 
 /// The operator is warned when a budget is exceeded by this part of it: a node overshoots a little before it prunes.
 const BUDGET_SLACK_PART: u64 = 8;
-/// The operator is warned when less than this part of the space is left, whatever the trend is.
-const LEAST_PART: u64 = 20;
 /// Most data of a Secret, in which a Kubernetes cluster keeps the registry's back-up, KiB.
 const SECRET_KB: usize = 1_024;
 /// The operator is warned when the back-up is larger, KiB: the rest lasts for hundreds of changes of the validators.
@@ -242,7 +240,11 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
     let short = nodes.iter().filter_map(|node| {
         let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
         let (left, total) = free_and_total_bytes(&beat.resources?, state.disk_limit(&node.record));
-        (left < total / LEAST_PART).then_some((left, &node.record.label))
+        let space = DiskSpace {
+            free_bytes: left,
+            total_bytes: total,
+        };
+        space.is_nearly_full().then_some((left, &node.record.label))
     });
     // A full disk ends the heartbeats, and must not end the warning.
     let all = state.nodes.all();

@@ -37,6 +37,9 @@ fn successors<'a>(
                 NodeStateReason::CrashLoop
                     | NodeStateReason::OtherProtocol
                     | NodeStateReason::HeartbeatOverdue
+                    | NodeStateReason::DiskFull
+                    | NodeStateReason::CutOff
+                    | NodeStateReason::VotesMissing
             )
         );
         !is_stuck && spare.zone.as_ref() != Some(zone)

@@ -4,7 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use axolotl_common::registry_api::Notice;
 
-use crate::Now;
+use crate::{
+    Now,
+    kernel::nodes::restarts::{BACKOFF_RESET_AFTER, CRASH_LOOP_THRESHOLD},
+};
 
 /// Back-off before the first restart of a validator after a crash.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(250);
@@ -15,11 +18,6 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(10);
 pub const LEARNER_BACKOFF_FIRST: Duration = Duration::from_secs(2);
 /// Limit on the back-off of a node that does not vote, which quadruples with each crash.
 pub const LEARNER_BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// A node that was healthy for this long begins with the first back-off again.
-pub const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(30);
-/// Number of crashes within [`CRASH_LOOP_WINDOW`] that make a crash loop. A validator in a crash
-/// loop is replaced.
-pub const CRASH_LOOP_THRESHOLD: usize = 3;
 /// Time within which [`CRASH_LOOP_THRESHOLD`] crashes make a crash loop.
 pub const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);
 

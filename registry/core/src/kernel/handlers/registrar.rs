@@ -20,8 +20,13 @@ use super::{
 };
 use crate::{
     kernel::{
-        discovery, fleet::START_GRACE, frontier, nodes::Node, observe::forming,
-        settings::CoreSettings, state::KernelState,
+        discovery,
+        fleet::START_GRACE,
+        frontier,
+        nodes::Node,
+        observe::{candidates, forming},
+        settings::CoreSettings,
+        state::KernelState,
     },
     types::{
         call::{CallError, VerifiedCaller},
@@ -280,7 +285,7 @@ impl Registrar<'_> {
 
         Ok(RegisterResponse {
             node_id: label.clone(),
-            role: state.role(&node.record),
+            role: candidates::role(state, &node.record, self.out.input_time.now),
             highest_certificate: certificate.cloned().map(Box::new),
             frontier_proofs: proofs,
             order_not_to_vote: hold,

@@ -69,8 +69,7 @@ impl ValidatorConduct {
         &self.equivocations
     }
 
-    /// Returns whether this node lost its seat in the last swap, and has not restarted since. If it
-    /// got a seat again, its votes would probably still not arrive.
+    /// Returns whether this node lost its seat in the last swap, and has not restarted since.
     pub fn was_swapped_out_and_not_restarted(&self, record: &NodeRecord) -> bool {
         self.last_unheard_validator_replacement
             .as_ref()

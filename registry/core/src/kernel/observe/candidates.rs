@@ -1,8 +1,12 @@
 //! Finds the *candidates*, which are the nodes without a seat that could take one, and decides
 //! whether each is ready for it.
 
-use axolotl_common::{Member, NodeId, registry_api::NodeState};
+use axolotl_common::{
+    Member, NodeId,
+    registry_api::{NodeState, Role},
+};
 
+use super::hand_started;
 use crate::{
     Now,
     kernel::{
@@ -88,13 +92,45 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
     let is_departing = record.superseded_by.is_some()
         || record.requested_departure.is_some()
         || was_removed(state, record);
-    let is_faulty = reports_unfit(node)
-        || node.has_lost_data()
-        || state
+    // The registry removes a node that it runs if that node's votes did not arrive. A node that was
+    // started by hand stays a candidate, because nobody would restart it.
+    let is_to_be_removed = state.fleet.managed_of(record).is_some()
+        && state
             .validator_conduct
             .was_swapped_out_and_not_restarted(record);
+    let is_faulty = reports_unfit(node) || node.has_lost_data() || is_to_be_removed;
 
     is_allowed && !is_departing && !is_faulty
+}
+
+/// Returns the role of a node. Before the genesis, all nodes but observers count as validators.
+pub(crate) fn role(state: &KernelState, record: &NodeRecord, now: Now) -> Role {
+    if record.is_observer {
+        return Role::Observer;
+    }
+    let chain = state.membership.chain();
+    if chain.is_none_or(|chain| chain.validators.contains(&record.public_key)) {
+        return Role::Validator;
+    }
+
+    let is_in_reserve = state.fleet.surplus().contains_key(&record.label)
+        || state.feature_requests.spares.contains(&record.label)
+        || (state.is_cordoned(&record.label) && state.may_validate(record))
+        || state.is_endorsed(&record.as_member());
+    let is_ready =
+        |node: &Node| node.volatile.caught_up_since.is_some() && could_take_seat(state, node, now);
+    if is_in_reserve && state.nodes.all().get(&record.label).is_some_and(is_ready) {
+        Role::Standby
+    } else {
+        Role::Learner
+    }
+}
+
+/// Returns whether a node without a seat would be ready for one once it has caught up.
+fn could_take_seat(state: &KernelState, node: &Node, now: Now) -> bool {
+    is_eligible(state, node)
+        && state.is_compatible_with_validators(&node.record)
+        && hand_started::find_obstacle(state, node, now).is_none()
 }
 
 /// Returns whether a running validator has `label` as its name on the chain.
@@ -157,7 +193,7 @@ fn find_obstacle(
         // The node may have failed together with the validator that it would replace.
         Some(NodeStateReason::HeartbeatOverdue)
     } else {
-        None
+        hand_started::find_obstacle(state, node, now)
     }
 }
 

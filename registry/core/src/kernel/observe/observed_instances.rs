@@ -11,11 +11,8 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::{
-        fleet::{
-            backoff::CRASH_LOOP_THRESHOLD,
-            lifecycle::{ManagedNode, NodeStartResponsibility},
-        },
-        nodes::{Node, liveness::LivenessVerdicts},
+        fleet::lifecycle::{ManagedNode, NodeStartResponsibility},
+        nodes::{Node, liveness::LivenessVerdicts, restarts::CRASH_LOOP_THRESHOLD},
         planner::observed::ObservedInstance,
         state::KernelState,
     },

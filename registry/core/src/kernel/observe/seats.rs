@@ -23,7 +23,7 @@
 
 use axolotl_common::{Member, registry_api::NodeState};
 
-use super::owners;
+use super::{hand_started, owners};
 use crate::{
     Now,
     kernel::{
@@ -202,7 +202,7 @@ fn condition_of_node(
     let is_in_crash_loop = managed
         .and_then(|managed| managed.backoff.crash_loop_until())
         .is_some_and(|until| now < until);
-    if is_in_crash_loop {
+    if is_in_crash_loop || hand_started::is_crash_looping(state, node, now) {
         return failure(NodeStateReason::CrashLoop, exited_at, is_voting);
     }
 

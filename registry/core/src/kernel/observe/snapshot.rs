@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{NodeId, PublicKey, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, candidates, cordon, exits, forming, inhibitors, observed_instances, owners,
-    proposals, seats,
+    archives, candidates, cordon, exits, forming, hand_started, inhibitors, observed_instances,
+    owners, proposals, seats,
 };
 use crate::{
     Now,
@@ -141,7 +141,11 @@ pub(crate) fn observe(
     // so that `review_lost_votes` does not declare them failed. Both calls change the conditions of
     // the seats, which the last two calls read.
     cordon::apply(state, &mut observed);
-    observed.review_lost_votes(state.validator_conduct.last_swap(), now);
+    observed.review_lost_votes(
+        state.validator_conduct.last_swap(),
+        |member| hand_started::is_cut_off(state, member, now),
+        now,
+    );
     archives::reserve_seat_for_archive_node(state, &mut observed);
     observed.governance_proposal_follow_up =
         proposals::follow_up(state, &observed, now).and_then(Result::ok);

@@ -18,15 +18,16 @@
 //!    alerted, and there is no further swap until the successor's votes arrive.
 //!
 //! The last rule also applies to a successor in another zone, because the cause may lie in the
-//! network between the zones.
+//! network between the zones. It does not apply to a successor that is cut off from the validators
+//! while a spare that was started by hand is connected to them: that spare does not share the cause.
 
 use std::time::Duration;
 
-use axolotl_common::{NodeId, registry_api::SILENT_AFTER};
+use axolotl_common::{Member, NodeId, registry_api::SILENT_AFTER};
 
 use super::{
     has_failed,
-    observed::{ObservedCluster, Seat, ValidatorCondition},
+    observed::{Candidate, CandidateStage, ObservedCluster, Seat, ValidatorCondition},
     owners::spares_for,
 };
 use crate::{
@@ -48,15 +49,25 @@ const _: () = assert!(SILENT_AFTER.as_secs() < LOST_VOTES_TIMEOUT.as_secs());
 impl ObservedCluster {
     /// Declares the validator whose votes have been lost the longest to be failed, if the rules of
     /// this module allow its replacement. Otherwise records what the replacement waits for.
+    /// `is_cut_off` says whether the other validators have no connection to a member.
     pub(crate) fn review_lost_votes(
         &mut self,
         last_swap: Option<&LastUnheardValidatorReplacement>,
+        is_cut_off: impl Fn(&Member) -> bool,
         now: Now,
     ) {
+        let has_outage_of_its_own = |seat: &Seat| {
+            let is_connected_spare = |spare: &Candidate| {
+                spare.instance.is_none() && spare.stage == CandidateStage::Ready
+            };
+            is_cut_off(&seat.member) && spares_for(self, seat).any(is_connected_spare)
+        };
         if let Some(last_swap) = last_swap
-            && let Some(node) = self.successor_with_lost_votes(last_swap, now)
+            && let Some(successor) = self.successor_with_lost_votes(last_swap, now)
+            && !has_outage_of_its_own(successor)
             && !mutant!(SeriesContinued)
         {
+            let node = successor.member.node_id.clone();
             self.undelivered_votes_swap_deferral =
                 Some(PlanWaitReason::SuccessorVotesLost { node });
             return;
@@ -193,7 +204,7 @@ impl ObservedCluster {
         &self,
         last_swap: &LastUnheardValidatorReplacement,
         now: Now,
-    ) -> Option<NodeId> {
+    ) -> Option<&Seat> {
         let successor = self
             .seats
             .iter()
@@ -203,8 +214,7 @@ impl ObservedCluster {
         let has_lasted_long_enough = now >= replacement_time(silent_since);
         let began_soon_after_swap = silent_since < last_swap.next_replacement_allowed_at;
         let keeps_seat = matches!(successor.condition, ValidatorCondition::Waiting { .. });
-        (has_lasted_long_enough && began_soon_after_swap && keeps_seat)
-            .then(|| successor.member.node_id.clone())
+        (has_lasted_long_enough && began_soon_after_swap && keeps_seat).then_some(successor)
     }
 
     fn set_condition(&mut self, seat_index: usize, condition: ValidatorCondition) {

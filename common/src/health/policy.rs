@@ -4,7 +4,7 @@
 //! how severe it is, when it raises which alert, and whether it fails `axolotl status --check`.
 //! Each enum of conditions declares the policies of its variants, next to their messages.
 
-use axolotl_common::registry_api::{CodedNotice, Notice, Severity, StatusCheckStrictness};
+use crate::registry_api::{CodedNotice, HealthCondition, Notice, Severity, StatusCheckStrictness};
 
 /// Default time for which a condition must last before it alerts. After the registry starts, it
 /// takes a few heartbeats until validators count as healthy, and that must not raise an alert.
@@ -25,7 +25,7 @@ pub struct AlertPolicy {
 
 impl AlertPolicy {
     /// The policy for a condition that an operator has chosen, or only needs to know about.
-    pub(crate) const INFO: Self = Self {
+    pub const INFO: Self = Self {
         severity: Severity::Info,
         alert_delay_s: DEFAULT_DELAY_S,
         fails_status_check_from: None,
@@ -33,7 +33,7 @@ impl AlertPolicy {
     };
 
     /// Returns the policy for a warning, which raises `alert` but fails no status check.
-    pub(crate) const fn warning(alert: &'static str) -> Self {
+    pub const fn warning(alert: &'static str) -> Self {
         Self {
             severity: Severity::Warning,
             prometheus_alert_name: Some(alert),
@@ -42,7 +42,7 @@ impl AlertPolicy {
     }
 
     /// Returns the policy for a critical condition, which pages a person and fails every check.
-    pub(crate) const fn critical(alert: &'static str) -> Self {
+    pub const fn critical(alert: &'static str) -> Self {
         Self {
             severity: Severity::Critical,
             ..Self::warning(alert).fails_check()
@@ -50,7 +50,8 @@ impl AlertPolicy {
     }
 
     /// Makes the condition alert only after it has lasted for `delay_s` seconds.
-    pub(crate) const fn with_delay_s(self, delay_s: u64) -> Self {
+    #[must_use]
+    pub const fn with_delay_s(self, delay_s: u64) -> Self {
         Self {
             alert_delay_s: delay_s,
             ..self
@@ -58,7 +59,8 @@ impl AlertPolicy {
     }
 
     /// Makes the condition fail both the ordinary and the strict status check.
-    pub(crate) const fn fails_check(self) -> Self {
+    #[must_use]
+    pub const fn fails_check(self) -> Self {
         Self {
             fails_status_check_from: Some(StatusCheckStrictness::Check),
             ..self
@@ -66,7 +68,8 @@ impl AlertPolicy {
     }
 
     /// Makes the condition fail only the strict status check.
-    pub(crate) const fn fails_strict(self) -> Self {
+    #[must_use]
+    pub const fn fails_strict(self) -> Self {
         Self {
             fails_status_check_from: Some(StatusCheckStrictness::Strict),
             ..self
@@ -74,15 +77,29 @@ impl AlertPolicy {
     }
 
     /// Declares this policy for the code of `sample`.
-    pub(crate) fn declare(self, sample: &impl CodedNotice) -> HealthConditionDeclaration {
+    pub fn declare(self, sample: &impl CodedNotice) -> HealthConditionDeclaration {
         HealthConditionDeclaration {
             example_notice: sample.into(),
             policy: self,
         }
     }
+
+    /// Returns a notice as a condition with this policy.
+    pub fn raise(self, notice: Notice) -> HealthCondition {
+        HealthCondition {
+            code: notice.code,
+            message: notice.message,
+            data: notice.data,
+            node: None,
+            severity: self.severity,
+            alert_delay_s: self.alert_delay_s,
+            fails_status_check_from: self.fails_status_check_from,
+            prometheus_alert: self.prometheus_alert_name.map(str::to_owned),
+        }
+    }
 }
 
-/// An entry in the [catalogue of conditions](crate::features::health::conditions).
+/// An entry in the catalogue of conditions.
 #[derive(Clone, Debug)]
 pub struct HealthConditionDeclaration {
     /// The condition's code, with example data and text for the reference documentation.

@@ -1,0 +1,264 @@
+//! The conditions that a node judges by itself (decision 90).
+//!
+//! A node's `/status`, its metrics, `axolotl status` and `doctor` all read the result of
+//! [`NodeObservations::conditions`].
+//!
+//! One failure often shows as several conditions. All of them fail their checks, but only the one
+//! that names the cause keeps its severity, so that a member is paged once.
+
+mod fault;
+#[cfg(test)]
+mod tests;
+
+pub use self::fault::NodeFault;
+pub(super) use self::fault::{FOLLOWER_STALE, NODE_NOT_READY};
+use super::{DiskSpace, Unready};
+use crate::{
+    Epoch, NodeId,
+    registry_api::{
+        ChainHalt, ChainView, HealthCondition, NodeSelfStatus, Notice, RegistryView, Role,
+        ValidatorView,
+    },
+};
+
+/// What a node knows about itself and its chain. The default describes a node without a fault.
+#[derive(Clone, Debug, Default)]
+pub struct NodeObservations {
+    /// The node's label.
+    pub label: Option<NodeId>,
+    /// The node's entry in the validators of `view`, if it has a seat.
+    pub seat: Option<ValidatorView>,
+    /// Epoch of the node's next block.
+    pub epoch: Epoch,
+    /// Why the node is not ready.
+    pub unready: Option<Unready>,
+    /// Why the node must never vote from its data directory.
+    pub unfit: Option<Notice>,
+    /// Present while the node gets no new blocks.
+    pub stall: Option<ChainHalt>,
+    /// The space on the disk with the node's data.
+    pub disk: Option<DiskSpace>,
+    /// When the node's TLS certificate expires (RFC 3339), if it is due for renewal.
+    pub certificate_expiry: Option<String>,
+    /// Why calls to the registry fail.
+    pub registry_failure: Option<String>,
+    /// The chain as the node sees it.
+    pub view: ChainView,
+}
+
+/// Returns the conditions that a node reports. For a node of an earlier release, returns those that
+/// follow from its status.
+pub fn conditions_of(status: &NodeSelfStatus) -> Vec<HealthCondition> {
+    if let Some(reported) = &status.conditions {
+        return reported.clone();
+    }
+
+    let seat = status.node_id.clone().filter(|_| status.is_validator);
+    let observations = NodeObservations {
+        seat: seat.map(|node_id| ValidatorView {
+            node_id,
+            public_key: status.public_key,
+            owner: None,
+            is_reachable: true,
+            voting: Some(status.voting),
+        }),
+        unready: (!status.is_ready_for_transactions).then_some(Unready::NotReady),
+        unfit: status.unfit_reason.clone(),
+        stall: status.chain_halt.as_deref().cloned(),
+        ..NodeObservations::default()
+    };
+    observations.conditions()
+}
+
+impl NodeObservations {
+    /// Returns the conditions that hold, the most urgent first.
+    pub fn conditions(&self) -> Vec<HealthCondition> {
+        let halt = self.chain_halt();
+        let own_fault = self.own_fault();
+
+        // During a halt nobody votes, and the halt is the news.
+        let idle_seats = match halt {
+            Some(_) => Vec::new(),
+            None => self.idle_seats(own_fault.as_ref()),
+        };
+        let is_own_fault_explained = halt.is_some() || self.seat.is_some();
+        let is_cut_off =
+            halt.is_none() && matches!(self.unready, Some(Unready::ValidatorsMissing { .. }));
+
+        let mut found = Vec::from_iter(self.full_disks().map(|fault| fault.raise()));
+        found.extend(halt.map(|halt| NodeFault::ChainHalted(halt.clone()).raise()));
+        found.extend(idle_seats.iter().map(NodeFault::raise));
+        found.extend(own_fault.map(|fault| fault.raise().quiet_if(is_own_fault_explained)));
+
+        // A node that reaches no peers is unlikely to reach the registry, for the same reason.
+        let registry_fault = self.registry_fault();
+        found.extend(registry_fault.map(|fault| fault.raise().quiet_if(is_cut_off)));
+
+        found.extend(self.spare_condition());
+        found.extend(self.upkeep().iter().map(NodeFault::raise));
+        found
+    }
+
+    fn registry(&self) -> Option<&RegistryView> {
+        self.view.registry.as_ref()
+    }
+
+    /// Returns the seats of the node's owner.
+    fn owned_seats(&self) -> impl Iterator<Item = &ValidatorView> {
+        let owner = &self.view.owner;
+        let seats = self.view.validators.iter();
+        seats.filter(move |seat| owner.is_some() && seat.owner == *owner)
+    }
+
+    fn is_own(&self, seat: &ValidatorView) -> bool {
+        let own = self.seat.as_ref();
+        own.is_some_and(|own| own.public_key == seat.public_key)
+    }
+
+    /// Returns the node's stall if the whole chain has stopped, and not just this node.
+    fn chain_halt(&self) -> Option<&ChainHalt> {
+        // A follower cannot tell a halt from upstreams that have stalled, and reports `stale`.
+        let stall = self.stall.as_ref().filter(|_| !self.view.is_follower)?;
+
+        let registry = self.registry();
+        if registry.is_some_and(|registry| registry.height > stall.last_block_height) {
+            return None;
+        }
+
+        let is_halted = match &self.unready {
+            Some(Unready::ValidatorsMissing { .. }) => {
+                self.reaches_another_member() || registry.is_some_and(|registry| registry.is_halted)
+            }
+            Some(why) => !why.lacks_blocks() && *why != Unready::Hung,
+            None => true,
+        };
+        is_halted.then_some(stall)
+    }
+
+    /// Returns whether the node reaches a validator outside its own site.
+    fn reaches_another_member(&self) -> bool {
+        let is_sibling =
+            |seat: &ValidatorView| seat.owner.is_some() && seat.owner == self.view.owner;
+        let mut seats = self.view.validators.iter();
+        seats.any(|seat| seat.is_reachable && !self.is_own(seat) && !is_sibling(seat))
+    }
+
+    /// Returns what keeps this node from serving clients, or from voting if it had a seat.
+    fn own_fault(&self) -> Option<NodeFault> {
+        if let Some(why) = &self.unready {
+            return Some(NodeFault::Unready(why.clone()));
+        }
+        if let Some(why) = &self.unfit {
+            return Some(NodeFault::Unfit { why: why.clone() });
+        }
+
+        let stall = self.stall.clone().filter(|_| self.chain_halt().is_none());
+        stall.map(|stall| NodeFault::Behind {
+            height: stall.last_block_height,
+            seconds: stall.seconds_without_block,
+        })
+    }
+
+    /// Returns a fault for each seat of this node or of its owner whose validator does not vote.
+    fn idle_seats(&self, own_fault: Option<&NodeFault>) -> Vec<NodeFault> {
+        let own = self.seat.iter().filter_map(|seat| {
+            let cause = match own_fault {
+                Some(fault) => fault.to_string(),
+                None if seat.voting == Some(false) => {
+                    "it has not started to vote in this epoch; its log says why".to_owned()
+                }
+                None => self.registry_objection(seat)?,
+            };
+            let node = seat.node_id.clone();
+            Some(NodeFault::SeatNotVoting { node, cause })
+        });
+
+        let siblings = self.owned_seats().filter(|seat| !self.is_own(seat));
+        let siblings = siblings.filter_map(|seat| {
+            let is_silent = seat.voting == Some(false);
+            let silence = is_silent.then(|| "its votes do not arrive".to_owned());
+            let cause = self.registry_objection(seat).or(silence)?;
+            let node = seat.node_id.clone();
+            Some(NodeFault::ValidatorSilent { node, cause })
+        });
+
+        own.chain(siblings).collect()
+    }
+
+    /// Returns why the registry counts no votes of a validator. A validator cannot see for itself
+    /// that its votes are lost on their way.
+    fn registry_objection(&self, seat: &ValidatorView) -> Option<String> {
+        // In a view of an earlier epoch, a validator that has just got its seat does not vote.
+        let registry = self.registry().filter(|view| view.epoch >= self.epoch)?;
+        let node = registry.node(&seat.node_id).filter(|node| !node.voting)?;
+
+        let detail = node.state_explanation.as_deref();
+        Some(format!(
+            "the registry reports: {}",
+            detail.unwrap_or("no votes of it arrive")
+        ))
+    }
+
+    fn registry_fault(&self) -> Option<NodeFault> {
+        if let Some(cause) = &self.registry_failure {
+            return Some(NodeFault::RegistryUnreachable {
+                cause: cause.clone(),
+            });
+        }
+
+        let cause = self.registry()?.healing_blocked_by.clone()?;
+        Some(NodeFault::RegistryNotHealing { cause })
+    }
+
+    /// Returns why no spare could take over. Only the registry knows which nodes it would choose.
+    fn spare_condition(&self) -> Option<HealthCondition> {
+        let registry = self.registry()?;
+        let Some(owner) = &registry.owner else {
+            let own = registry.node(self.label.as_ref()?)?;
+            return (own.role != Role::Observer).then(|| NodeFault::NotEndorsed.raise());
+        };
+
+        let first_seat = self.owned_seats().next()?;
+        let is_missing = registry.spare_count == 0 && self.stall.is_none();
+
+        // While a member reboots one machine after the other, some spare is always missing. The
+        // alert's delay starts over with each machine, because only the validator raises it.
+        let fault = NodeFault::NoSpare {
+            owner: owner.clone(),
+        };
+        is_missing.then(|| fault.raise().quiet_if(!self.is_own(first_seat)))
+    }
+
+    /// Returns the full disks of the owner's nodes. Such a node exits, so it cannot say so itself.
+    fn full_disks(&self) -> impl Iterator<Item = NodeFault> {
+        let nodes = self.registry().into_iter().flat_map(|view| &view.nodes);
+        let full = nodes.filter(|node| node.is_disk_full);
+        full.map(|node| NodeFault::NodeDiskFull {
+            node: node.node_id.clone(),
+        })
+    }
+
+    /// Returns the faults that do no harm yet.
+    fn upkeep(&self) -> Vec<NodeFault> {
+        let low_disk = self.disk.filter(|disk| disk.is_nearly_full());
+        let low_disk = low_disk.map(|disk| NodeFault::DiskLow {
+            left_mb: disk.free_bytes / 1_000_000,
+        });
+
+        let expiry = self.certificate_expiry.clone();
+        let certificate = expiry.map(|time| NodeFault::CertificateDue { time });
+
+        let view = &self.view;
+        let awaited = view.owner.as_ref();
+        let awaited = awaited.filter(|owner| view.awaited_owners.contains(owner));
+        let approval = awaited.zip(view.proposal.as_ref());
+        let approval = approval.map(|(owner, proposal)| NodeFault::ApprovalNeeded {
+            owner: owner.clone(),
+            epoch: proposal.epoch,
+            change: proposal.change_description.clone(),
+        });
+
+        let faults = [low_disk, certificate, approval];
+        faults.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,272 @@
+use super::*;
+use crate::{
+    Hash, Height, KeyPair,
+    registry_api::{
+        GovernanceProposalState, GovernanceProposalStatus, NodeState, OwnNodeView, Severity,
+        StatusCheckStrictness,
+    },
+};
+
+const HEAD: Height = Height(25);
+
+fn seat(number: u8) -> ValidatorView {
+    ValidatorView {
+        node_id: NodeId::numbered(number.into()),
+        public_key: KeyPair::from_seed(&[number; 32]).public(),
+        owner: format!("org{number}").parse().ok(),
+        is_reachable: true,
+        voting: Some(true),
+    }
+}
+
+fn registered(number: u8, role: Role) -> OwnNodeView {
+    OwnNodeView {
+        node_id: NodeId::numbered(number.into()),
+        role,
+        state: NodeState::Healthy,
+        voting: role == Role::Validator,
+        is_disk_full: false,
+        state_explanation: None,
+    }
+}
+
+/// Returns node5, the healthy spare of org1, which is one of four owners.
+fn spare() -> NodeObservations {
+    let registry = RegistryView {
+        height: HEAD,
+        owner: seat(1).owner,
+        spare_count: 1,
+        nodes: vec![registered(1, Role::Validator), registered(5, Role::Standby)],
+        ..RegistryView::default()
+    };
+    NodeObservations {
+        label: Some(NodeId::numbered(5)),
+        view: ChainView {
+            owner: seat(1).owner,
+            quorum: 3,
+            validators: (1..=4).map(seat).collect(),
+            registry: Some(registry),
+            ..ChainView::default()
+        },
+        ..NodeObservations::default()
+    }
+}
+
+/// Returns node1, the healthy validator of org1.
+fn validator() -> NodeObservations {
+    NodeObservations {
+        label: Some(NodeId::numbered(1)),
+        seat: Some(seat(1)),
+        ..spare()
+    }
+}
+
+fn registry(node: &mut NodeObservations) -> &mut RegistryView {
+    node.view.registry.as_mut().unwrap()
+}
+
+fn lose_registry(node: &mut NodeObservations) {
+    node.view.registry = None;
+    node.registry_failure = Some("timed out".to_owned());
+}
+
+fn stall(node: &mut NodeObservations) {
+    node.stall = Some(ChainHalt {
+        last_block_height: HEAD,
+        seconds_without_block: 20,
+        advice: None,
+    });
+}
+
+/// Leaves the node with the first `reached` validators, and without blocks.
+fn reach_only(node: &mut NodeObservations, reached: usize) {
+    for seat in &mut node.view.validators[reached..] {
+        seat.is_reachable = false;
+        seat.voting = None;
+    }
+    node.unready = Some(Unready::ValidatorsMissing {
+        reached,
+        validators: 4,
+        quorum: 3,
+    });
+    stall(node);
+}
+
+fn propose(node: &mut NodeObservations, awaited: u8) {
+    node.view.awaited_owners = Vec::from_iter(seat(awaited).owner);
+    node.view.proposal = Some(GovernanceProposalStatus {
+        epoch: Epoch(2),
+        predecessor_epoch: Epoch(1),
+        record_hash: Hash([1; 32]),
+        change_description: "set gas-limit=30000000".to_owned(),
+        state: GovernanceProposalState::Proposed,
+        approved_by: Vec::new(),
+        waits_for: None,
+    });
+}
+
+/// Returns the codes of the conditions. Those that raise no alert are in brackets.
+fn codes(mut node: NodeObservations, failure: impl Fn(&mut NodeObservations)) -> String {
+    failure(&mut node);
+    let shown = |condition: HealthCondition| {
+        assert!(
+            condition.fails(StatusCheckStrictness::Strict),
+            "{condition:?}"
+        );
+        match condition.severity {
+            Severity::Info => format!("({})", condition.code),
+            _ => condition.code,
+        }
+    };
+    let codes: Vec<String> = node.conditions().into_iter().map(shown).collect();
+    codes.join(" ")
+}
+
+#[track_caller]
+fn assert_codes(failure: impl Fn(&mut NodeObservations), of_validator: &str, of_spare: &str) {
+    assert_eq!(codes(validator(), &failure), of_validator, "the validator");
+    assert_eq!(codes(spare(), &failure), of_spare, "the spare");
+}
+
+#[test]
+fn failures_of_other_members_raise_nothing() {
+    assert_codes(|_| {}, "", "");
+    assert_codes(|node| node.view.validators[1].voting = Some(false), "", "");
+    assert_codes(|node| propose(node, 2), "", "");
+}
+
+#[test]
+fn a_halt_is_told_from_a_node_that_is_cut_off() {
+    assert_codes(stall, "chain_halted", "chain_halted");
+
+    let halted = "chain_halted (validators_missing)";
+    assert_codes(|node| reach_only(node, 2), halted, halted);
+
+    let all_others_are_down = |node: &mut NodeObservations| {
+        reach_only(node, 1);
+        registry(node).is_halted = true;
+    };
+    assert_codes(all_others_are_down, halted, halted);
+
+    let chain_goes_on = |node: &mut NodeObservations| {
+        reach_only(node, 2);
+        registry(node).height = HEAD.next();
+    };
+    let not_voting = "seat_not_voting (validators_missing)";
+    assert_codes(chain_goes_on, not_voting, "validators_missing");
+
+    let gets_no_blocks = |node: &mut NodeObservations| {
+        stall(node);
+        registry(node).height = HEAD.next();
+    };
+    assert_codes(gets_no_blocks, "seat_not_voting (behind)", "behind");
+}
+
+#[test]
+fn an_isolated_site_blames_neither_the_chain_nor_the_registry() {
+    let isolated = |node: &mut NodeObservations| {
+        reach_only(node, 1);
+        lose_registry(node);
+    };
+    assert_codes(
+        isolated,
+        "seat_not_voting (validators_missing) (registry_unreachable)",
+        "validators_missing (registry_unreachable)",
+    );
+}
+
+#[test]
+fn lost_votes_are_noticed_with_or_without_the_registry() {
+    let registry_misses_votes =
+        |node: &mut NodeObservations| registry(node).nodes[0].voting = false;
+    assert_codes(registry_misses_votes, "seat_not_voting", "validator_silent");
+
+    let spare_misses_votes = |node: &mut NodeObservations| {
+        lose_registry(node);
+        node.view.validators[0].voting = Some(false);
+    };
+    assert_eq!(
+        codes(spare(), spare_misses_votes),
+        "validator_silent registry_unreachable"
+    );
+
+    let has_just_got_the_seat = |node: &mut NodeObservations| {
+        registry_misses_votes(node);
+        node.epoch = Epoch(node.epoch.0 + 1);
+    };
+    assert_codes(has_just_got_the_seat, "", "");
+}
+
+#[test]
+fn the_check_fails_unless_a_spare_could_take_over() {
+    assert_codes(
+        |node| registry(node).spare_count = 0,
+        "no_spare",
+        "(no_spare)",
+    );
+    assert_codes(
+        lose_registry,
+        "registry_unreachable",
+        "registry_unreachable",
+    );
+    assert_codes(
+        |node| registry(node).healing_blocked_by = Some("shut_down".to_owned()),
+        "registry_not_healing",
+        "registry_not_healing",
+    );
+
+    let unendorsed = |node: &mut NodeObservations| {
+        node.view.owner = None;
+        registry(node).owner = None;
+    };
+    assert_eq!(codes(spare(), unendorsed), "(not_endorsed)");
+
+    let observer = |node: &mut NodeObservations| {
+        unendorsed(node);
+        registry(node).nodes[1].role = Role::Observer;
+    };
+    assert_eq!(codes(spare(), observer), "");
+}
+
+#[test]
+fn a_spare_reports_the_full_disk_of_its_validator() {
+    let fill = |node: &mut NodeObservations| registry(node).nodes[0].is_disk_full = true;
+    assert_eq!(codes(spare(), fill), "node_disk_full");
+}
+
+#[test]
+fn upkeep_is_due_before_it_does_harm() {
+    let leave = |free_bytes| {
+        move |node: &mut NodeObservations| {
+            node.disk = Some(DiskSpace {
+                free_bytes,
+                total_bytes: 1_000,
+            });
+        }
+    };
+    assert_codes(leave(50), "", "");
+    assert_codes(leave(49), "disk_low", "disk_low");
+    assert_codes(
+        |node| node.certificate_expiry = Some("2026-01-30T00:00:00Z".to_owned()),
+        "certificate_due",
+        "certificate_due",
+    );
+    assert_codes(
+        |node| propose(node, 1),
+        "approval_needed",
+        "approval_needed",
+    );
+}
+
+#[test]
+fn a_follower_without_blocks_is_stale_and_does_not_judge_the_chain() {
+    let stale = |node: &mut NodeObservations| {
+        stall(node);
+        node.view.is_follower = true;
+        node.unready = Some(Unready::Stale {
+            height: HEAD,
+            seconds: 20,
+        });
+    };
+    assert_eq!(codes(NodeObservations::default(), stale), "stale");
+}

@@ -1,0 +1,187 @@
+//! Gathers what a node knows of itself and its chain, and has [the catalogue](axolotl_common::health::node) judge it.
+//!
+//! This verifies approvals and asks the file system, so it runs for readers of `/status` and
+//! `/metrics`, and not for heartbeats or a gateway's probes.
+
+use std::{sync::Arc, time::SystemTime};
+
+use axolotl_common::{
+    PublicKey, ValidatorSet,
+    health::node::NodeObservations,
+    owners::{OwnerName, check_consent, deciding_owners},
+    proposal::{approvers, describe},
+    registry_api::{
+        ChainView, GovernanceProposalState, GovernanceProposalStatus, NO_LIVE_QUORUM,
+        NodeSelfStatus, Notice, ValidatorView,
+    },
+};
+use humantime::format_rfc3339_seconds;
+use tokio::sync::watch;
+
+use crate::{
+    admin::Readiness, node::Node, registry_link::outlook::RegistryOutlook, resources::disk_space,
+};
+
+/// A node, with the further sources from which it judges its health. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Health {
+    pub(crate) node: Arc<Node>,
+    /// Readiness as `/readyz` reports it, which leaves out a mere moment without readiness.
+    pub(crate) readiness: watch::Receiver<Readiness>,
+    /// The news from the registry, if the node has one.
+    pub(crate) registry: Option<RegistryOutlook>,
+}
+
+impl Health {
+    /// Returns the node's status with its conditions and its view of the chain.
+    pub(crate) fn full_status(&self) -> NodeSelfStatus {
+        let mut status = self.node.status();
+        let observations = observe(self, &status);
+
+        status.conditions = Some(observations.conditions());
+        status.view = Some(Box::new(observations.view));
+        status
+    }
+}
+
+fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
+    let node = &*health.node;
+    let head = node.chain.head();
+    let set = &head.validators;
+    let unready = health.readiness.borrow().obstacle();
+    let outlook = health.registry.as_ref().map(RegistryOutlook::latest);
+    let outlook = outlook.unwrap_or_default();
+
+    let signers = head.certificate.iter().flat_map(|proof| &proof.signatures);
+    let witness = Witness {
+        status,
+        is_follower: node.follower.is_some(),
+        gets_blocks: unready.is_none() && status.chain_halt.is_none(),
+        head_signers: signers.map(|(signer, _)| *signer).collect(),
+    };
+    let validators = witness.validators(set);
+    let seat = validators.iter().find(|seat| seat.public_key == node.key);
+    let seat = seat.filter(|_| !witness.is_follower).cloned();
+
+    let seat_owner = seat.as_ref().and_then(|seat| seat.owner.clone());
+    let (proposal, awaited_owners) = open_proposal(node, set).unzip();
+    let certificate_expiry = node.certificate.due(SystemTime::now());
+
+    NodeObservations {
+        label: status.node_id.clone(),
+        seat,
+        epoch: set.epoch(),
+        unready,
+        unfit: status.unfit_reason.clone(),
+        stall: status.chain_halt.as_deref().cloned(),
+        disk: disk_space(node.data.path()),
+        certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end).to_string()),
+        registry_failure: outlook.failure,
+        view: ChainView {
+            is_follower: witness.is_follower,
+            head_timestamp: head.header.timestamp,
+            owner: seat_owner.or(outlook.last_owner),
+            quorum: set.quorum(),
+            validators,
+            proposal,
+            awaited_owners: awaited_owners.unwrap_or_default(),
+            registry: outlook.view,
+        },
+    }
+}
+
+/// What this node can testify about the votes of validators.
+struct Witness<'a> {
+    status: &'a NodeSelfStatus,
+    is_follower: bool,
+    /// Without new blocks, the last votes that arrived say nothing about the present.
+    gets_blocks: bool,
+    /// The signers of the head's commit certificate.
+    head_signers: Vec<PublicKey>,
+}
+
+impl Witness<'_> {
+    fn validators(&self, set: &ValidatorSet) -> Vec<ValidatorView> {
+        let seats = set.members().iter().map(|member| {
+            let key = &member.public_key;
+            ValidatorView {
+                node_id: member.node_id.clone(),
+                public_key: *key,
+                owner: set.seat(key).map(|seat| seat.owner.clone()),
+                is_reachable: *key == self.status.public_key
+                    || self.status.reachable_peers.contains(key),
+                voting: if set.is_vacant(key) {
+                    Some(false)
+                } else {
+                    self.is_voting(key)
+                },
+            }
+        });
+        seats.collect()
+    }
+
+    fn is_voting(&self, validator: &PublicKey) -> Option<bool> {
+        let status = self.status;
+        if self.is_follower {
+            // A certificate has only the first quorum of votes, so an absence from it proves nothing.
+            return (self.gets_blocks && self.head_signers.contains(validator)).then_some(true);
+        }
+        if *validator == status.public_key && !status.voting {
+            return Some(false);
+        }
+        if !self.gets_blocks {
+            return None;
+        }
+        if *validator == status.public_key {
+            return Some(true);
+        }
+
+        let report = status
+            .received_votes
+            .iter()
+            .find(|one| one.validator == *validator)?;
+        Some(!report.is_silent(status.height))
+    }
+}
+
+/// Returns the proposal that waits for a block, and the owners whose approvals it lacks.
+fn open_proposal(
+    node: &Node,
+    set: &ValidatorSet,
+) -> Option<(GovernanceProposalStatus, Vec<OwnerName>)> {
+    let pending = node.open_proposal(set)?;
+    let signed = &pending.signed_record;
+    let spec = node.chain.spec();
+    let offline_keys = spec.authorities.offline_keys.as_ref();
+    let approved_by = approvers(&spec.chain, offline_keys, set, signed);
+
+    // The approval of an owner without a seat has no weight.
+    let lacks_consent = check_consent(&spec.chain, set, signed).is_err();
+    let deciders = deciding_owners(set, &signed.record).filter(|_| lacks_consent);
+    let awaited = deciders
+        .into_iter()
+        .flat_map(|ownership| ownership.shares())
+        .filter(|share| share.seat_count > 0 && !approved_by.contains(&share.name.to_string()))
+        .map(|share| share.name)
+        .collect();
+
+    let objection = pending.objection_to_voting.as_ref();
+    let waits_for = objection.map(|fault| Notice::new(fault.code(), fault));
+    let state = match &waits_for {
+        _ if lacks_consent => GovernanceProposalState::Proposed,
+        None => GovernanceProposalState::Approved,
+        Some(why) if why.code == NO_LIVE_QUORUM => GovernanceProposalState::WaitingForQuorum,
+        Some(_) => GovernanceProposalState::Proposed,
+    };
+
+    let proposal = GovernanceProposalStatus {
+        epoch: signed.record.number,
+        predecessor_epoch: set.epoch(),
+        record_hash: signed.record.hash(&spec.chain),
+        change_description: describe(set, &signed.record),
+        state,
+        approved_by,
+        waits_for,
+    };
+    Some((proposal, awaited))
+}

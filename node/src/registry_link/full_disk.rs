@@ -1,0 +1,45 @@
+//! Tells the registry that this node exits because its disk is full.
+//!
+//! The registry sees no exit code of a node that was started by hand. The node's later starts may
+//! fail at their first write, long before they register, so the report needs nothing but the key.
+
+use std::time::Duration;
+
+use axolotl_service::password;
+use axolotl_storage::DataDir;
+use tokio::task::block_in_place;
+
+use super::RegistryClient;
+use crate::{
+    config::{Config, RegistrySettings},
+    node::Node,
+};
+
+/// Time that a last heartbeat gets to reach the registry.
+const LAST_HEARTBEAT_TIME: Duration = Duration::from_millis(500);
+
+/// Reports the exit to the registry, if the node has one. Writes nothing.
+pub(crate) async fn report_exit(config: &Config) {
+    if let Some(registry) = &config.registry
+        && let Err(error) = send_report(config, registry).await
+    {
+        tracing::warn!(%error, "cannot report the full disk to the registry");
+    }
+}
+
+async fn send_report(config: &Config, registry: &RegistrySettings) -> anyhow::Result<()> {
+    let password = password::of_keys(config.key_password_file.as_deref())?;
+    let password = password.as_ref().map(|password| password.as_str());
+    let key = block_in_place(|| DataDir::key_in(&config.data_dir, password))?;
+
+    let client = RegistryClient::new(&registry.url, key, registry.join_token_file.clone())?;
+    Ok(client.report_full_disk().await?)
+}
+
+/// Sends a heartbeat with the free space, which is all that a registry of release 0.6 understands.
+/// The task that sends heartbeats must still be running.
+pub(crate) async fn send_last_heartbeat(node: &Node) {
+    node.resources.expire();
+    node.prompt.notify_one();
+    tokio::time::sleep(LAST_HEARTBEAT_TIME).await;
+}

@@ -1,0 +1,89 @@
+//! What the registry says about this node's owner, and whether it answers at all.
+//!
+//! A member has no token of the registry. Its nodes sign their calls instead, so they read the
+//! status for it. Nothing here affects consensus: a registry that lies can only mislead an operator.
+
+use std::{sync::Arc, time::Duration};
+
+use axolotl_chain::Chain;
+use axolotl_common::{owners::OwnerName, registry_api::RegistryView};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::{RegistryClient, RegistryLink};
+
+/// Shortest interval between two readings of the status.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval grows by this with each seat. The registry then answers about four such calls a
+/// second, however many members there are.
+const INTERVAL_PER_SEAT: Duration = Duration::from_millis(500);
+
+/// The latest news from the registry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RegistryNews {
+    /// The registry's view, unless the last reading has failed.
+    pub(crate) view: Option<RegistryView>,
+    /// The owner in the last view. A spare still knows its owner after the registry is gone.
+    pub(crate) last_owner: Option<OwnerName>,
+    /// Why the last heartbeat or reading has failed.
+    pub(crate) failure: Option<String>,
+}
+
+/// Keeps the [`RegistryNews`]. Clones share them.
+#[derive(Clone)]
+pub(crate) struct RegistryOutlook {
+    client: RegistryClient,
+    chain: Chain,
+    news: Arc<Mutex<RegistryNews>>,
+}
+
+impl RegistryOutlook {
+    pub(crate) fn new(registry: &RegistryLink, chain: Chain) -> Self {
+        Self {
+            client: registry.client.clone(),
+            chain,
+            news: Arc::default(),
+        }
+    }
+
+    pub(crate) fn latest(&self) -> RegistryNews {
+        let mut news = self.news.lock().clone();
+        news.failure = self.client.presence_failure().or(news.failure);
+
+        // Without a view, nothing shows that a spare could take over, and no check may pass.
+        if news.view.is_none() && self.has_owners() {
+            let unanswered = || "the registry has not answered yet".to_owned();
+            news.failure.get_or_insert_with(unanswered);
+        }
+        news
+    }
+
+    /// On a chain without owners, the operator of the nodes reads the registry directly.
+    fn has_owners(&self) -> bool {
+        self.chain.head().validators.ownership().is_some()
+    }
+
+    /// Reads the registry's status, until it is dropped.
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        loop {
+            if self.has_owners() {
+                self.read_status().await;
+            }
+
+            let seats = u32::try_from(self.chain.head().validators.len())?;
+            sleep(MIN_INTERVAL.max(INTERVAL_PER_SEAT * seats)).await;
+        }
+    }
+
+    async fn read_status(&self) {
+        let status = self.client.status().await;
+        let view = status.map(|status| RegistryView::of(&status, &self.client.public_key()));
+
+        let mut news = self.news.lock();
+        if let Ok(view) = &view {
+            news.last_owner.clone_from(&view.owner);
+        }
+        news.failure = view.as_ref().err().map(ToString::to_string);
+        news.view = view.ok();
+    }
+}

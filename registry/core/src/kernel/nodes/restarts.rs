@@ -1,0 +1,77 @@
+//! Detects the crash loop of a node that was started by hand.
+//!
+//! No runtime reports the exits of such a node, so the registry sees only that new processes keep
+//! registering. Each registration counts as a sign of life, so without this module a validator that
+//! crashes soon after every start would keep its seat for ever.
+
+use std::time::Duration;
+
+use crate::Now;
+
+/// A node that was healthy for this long begins with the first back-off again.
+pub(crate) const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(30);
+/// Number of crashes in a short time that make a crash loop. A validator in a crash
+/// loop is replaced.
+pub(crate) const CRASH_LOOP_THRESHOLD: usize = 3;
+/// Restarts are a crash loop only once they have gone on for this long. An operator who corrects a
+/// setting may restart a node several times in less.
+const MIN_LOOP_DURATION: Duration = Duration::from_secs(15);
+
+/// A node's latest restarts, each within [`BACKOFF_RESET_AFTER`] of the one before.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RestartStreak {
+    restarts: usize,
+    first_at: Now,
+    last_at: Now,
+}
+
+impl RestartStreak {
+    /// Records that a new process of the node has registered.
+    pub(crate) fn note_restart(&mut self, now: Now) {
+        if self.restarts == 0 || self.has_ended(now) {
+            self.restarts = 0;
+            self.first_at = now;
+        }
+        self.restarts += 1;
+        self.last_at = now;
+    }
+
+    /// Returns whether the restarts form a crash loop that still lasts.
+    pub(crate) fn is_crash_loop(&self, now: Now) -> bool {
+        self.restarts >= CRASH_LOOP_THRESHOLD
+            && self.last_at >= self.first_at + MIN_LOOP_DURATION
+            && !self.has_ended(now)
+    }
+
+    fn has_ended(&self, now: Now) -> bool {
+        now >= self.last_at + BACKOFF_RESET_AFTER
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_frequent_restarts_that_go_on_are_a_crash_loop() {
+        let cases: [(&[u64], u64, bool); 8] = [
+            (&[], 0, false),
+            (&[100, 120], 121, false),
+            (&[100, 101, 102, 103], 120, false),
+            (&[100, 105, 110, 115], 115, true),
+            (&[100, 125, 150], 179, true),
+            (&[100, 125, 150], 180, false),
+            (&[100, 130, 160], 160, false),
+            (&[100, 110, 120, 200], 200, false),
+        ];
+        for (restarts, now, expected) in cases {
+            let mut streak = RestartStreak::default();
+            for at in restarts {
+                streak.note_restart(Now::from_secs(*at));
+            }
+
+            let is_loop = streak.is_crash_loop(Now::from_secs(now));
+            assert_eq!(is_loop, expected, "restarts at {restarts:?}, now {now}");
+        }
+    }
+}

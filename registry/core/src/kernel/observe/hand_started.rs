@@ -1,0 +1,112 @@
+//! Finds the faults of nodes that were started by hand.
+//!
+//! The registry restarts or removes a faulty node that it runs. Nobody does that to a node that was
+//! started by hand, so every fault here ends by itself when its cause ends.
+//!
+//! | a spare is not ready while | until |
+//! |---|---|
+//! | its disk is full | it reports free space |
+//! | it is in a crash loop | one process has lived for 30 s |
+//! | it is cut off from the validators | a validator of another owner reaches it |
+//! | it has lost its seat because its votes did not arrive | it returns from an outage, restarts, or [`SWAP_INTERVAL`] has passed |
+
+use axolotl_common::Member;
+
+use super::owners;
+use crate::{
+    Now,
+    kernel::{
+        membership::conduct::SWAP_INTERVAL, nodes::Node, planner::lost_votes::LOST_VOTES_TIMEOUT,
+        state::KernelState,
+    },
+    mutant,
+    types::reason::NodeStateReason,
+};
+
+/// Returns why a node that was started by hand must not take a seat now, if there is a reason.
+/// Returns `None` for a node that the registry runs.
+pub(crate) fn find_obstacle(state: &KernelState, node: &Node, now: Now) -> Option<NodeStateReason> {
+    if state.fleet.managed_of(&node.record).is_some() {
+        return None;
+    }
+
+    if node.free_bytes_if_disk_full().is_some() {
+        Some(NodeStateReason::DiskFull)
+    } else if is_crash_looping(state, node, now) {
+        Some(NodeStateReason::CrashLoop)
+    } else if is_cut_off(state, &node.record.as_member(), now) {
+        Some(NodeStateReason::CutOff)
+    } else if may_still_lose_votes(state, node, now) {
+        Some(NodeStateReason::VotesMissing)
+    } else {
+        None
+    }
+}
+
+/// Returns whether a node was started by hand, and keeps restarting.
+pub(crate) fn is_crash_looping(state: &KernelState, node: &Node, now: Now) -> bool {
+    node.volatile.restarts.is_crash_loop(now)
+        && state.fleet.managed_of(&node.record).is_none()
+        && !mutant!(HandStartedLoopIgnored)
+}
+
+/// Returns whether validators of other owners have peers, but none of them reaches this node.
+///
+/// One such connection is enough, because validators relay votes. A connection to a validator of the
+/// node's own owner is not: a spare is needed when that validator is gone.
+pub(crate) fn is_cut_off(state: &KernelState, node: &Member, now: Now) -> bool {
+    let Some(chain) = state.membership.chain() else {
+        return false;
+    };
+    let owner = owners::owner_of(state, node);
+    let is_of_other_owner = |validator: &&Member| match owner {
+        Some(owner) => owners::owner_of(state, validator) != Some(owner),
+        None => validator.public_key != node.public_key,
+    };
+
+    // A validator without any peer may be cut off itself, so its report says nothing about the node.
+    let mut peer_lists = chain
+        .validators
+        .members()
+        .iter()
+        .filter(is_of_other_owner)
+        .filter_map(|validator| state.nodes.by_key(&validator.public_key))
+        .filter_map(|validator| validator.volatile.last_heartbeat.as_ref())
+        .filter(|(received_at, _)| state.rules.is_recent(*received_at, now))
+        .map(|(_, heartbeat)| &heartbeat.reachable_peers)
+        .filter(|peers| !peers.is_empty())
+        .peekable();
+
+    peer_lists.peek().is_some()
+        && !peer_lists.any(|peers| peers.contains(&node.public_key))
+        && !mutant!(CutOffSpareCounts)
+}
+
+/// Returns whether a node has lately lost its seat because its votes did not arrive, and nothing
+/// suggests that the cause has ended.
+fn may_still_lose_votes(state: &KernelState, node: &Node, now: Now) -> bool {
+    let Some(last_swap) = state.validator_conduct.last_swap() else {
+        return false;
+    };
+    if !state
+        .validator_conduct
+        .was_swapped_out_and_not_restarted(&node.record)
+    {
+        return false;
+    }
+    if mutant!(MutedUntilRestart) {
+        return true;
+    }
+
+    // A node that has caught up since its votes went missing was behind, so it had an outage, and
+    // that is over. The swap was decided `SWAP_INTERVAL` before `pause_ends_at`.
+    let pause_ends_at = last_swap.next_replacement_allowed_at;
+    let is_back_from_outage = node
+        .volatile
+        .caught_up_since
+        .is_some_and(|since| since + LOST_VOTES_TIMEOUT + SWAP_INTERVAL > pause_ends_at);
+
+    // A spare does not vote, so only a seat can show that any other cause has ended. The node may
+    // have one as soon as another swap could correct that.
+    !is_back_from_outage && now < pause_ends_at
+}
