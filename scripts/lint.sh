@@ -80,7 +80,7 @@ actionlint .github/workflows/*.yml
 step "ansible-lint"
 lint_playbooks
 step "promtool"
-promtool test rules docker/monitoring/rules.test.yml
+promtool test rules docker/monitoring/rules.test.yml docker/monitoring/member-rules.test.yml
 
 sources='^(?!(.*/)?tests/)'
 on_new_files '\.py$' ruff check --no-cache

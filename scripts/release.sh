@@ -104,6 +104,9 @@ copy() { # FROM TO NAME...
 # Error messages and alerts refer to its pages.
 manual=(README.md SECURITY.md CHANGELOG.md docs)
 
+# The alert rules of a registry's operator and of a member.
+monitoring=(rules.yml member-rules.yml member-prometheus.yml)
+
 # Every file with one time stamp, as the archives keep it.
 stamp() { find "$1" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +; }
 
@@ -117,6 +120,7 @@ make_tarball() {
     completions "$root/completions/bash" "$root/completions/zsh" "$root/completions/fish"
     install -m 644 "$repository"/deploy/systemd/*.service "$repository"/deploy/debian/*.env "$root/systemd"
     copy "$repository/deploy" "$root" ansible
+    copy "$repository/docker/monitoring" "$root/monitoring" "${monitoring[@]}"
     copy "$repository" "$root" LICENSE "${manual[@]}"
     stamp "$root"
     tar --create --sort=name --owner=0 --group=0 --numeric-owner --format=gnu -C "$work" "$name" |
@@ -136,6 +140,7 @@ make_package() {
     completions "$share/bash-completion/completions" "$share/zsh/vendor-completions" \
         "$share/fish/vendor_completions.d"
     copy "$repository/deploy" "$share/axolotl" ansible
+    copy "$repository/docker/monitoring" "$share/axolotl/monitoring" "${monitoring[@]}"
     install -m 644 "$source/lintian-overrides" "$share/lintian/overrides/axolotl"
     copy "$repository" "$doc" "${manual[@]}"
     {

@@ -8,6 +8,7 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::error::RpcError;
+use axolotl_service::basic_auth::redacted;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
@@ -105,6 +106,15 @@ async fn status(State(gateway): State<Gateway>) -> Response {
         "nodes": gateway.relay.nodes.count(),
         "warnings": warnings.collect::<Vec<_>>(),
     });
+
+    let nodes = gateway.relay.nodes.all();
+    let unready = nodes
+        .iter()
+        .filter(|node| node.address().is_none() || !node.is_ready());
+    let unready = Vec::from_iter(unready.map(|node| redacted(&node.place.name)));
+    if !unready.is_empty() {
+        status["unready_nodes"] = json!(unready);
+    }
     if let Some(warning) = gateway.republishing {
         status["republishing"] = json!(warning.to_string());
     }

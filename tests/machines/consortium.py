@@ -242,8 +242,17 @@ def finish():
     at_once(lambda member: member.play(says=genesis), FOUNDING)
     assert all(genesis in member.shell(block("genesis")).stdout for member in FOUNDING)
     settle(*FOUNDING)
+    sees_its_site(ORG2)
     for output in at_once(Member.play, [FOUNDER, ORG2]):
         assert not re.search(r"changed=[1-9]", output), output
+
+
+def sees_its_site(member):
+    """The member's checks pass from its site directory and on each of its machines."""
+    checks = "axolotl status --check --strict && axolotl doctor"
+    until(f"the checks of {member.name}", lambda: member.axolotl(checks))
+    for machine in member.machines.values():
+        on(machine, f"export AXOLOTL_CONFIG=/etc/axolotl/site/axolotl.toml; {checks}")
 
 
 def holders(machine, paths):
@@ -344,6 +353,7 @@ def follow():
     shutil.copy(ORG3.site / "ca.pem", READER.home / "upstream-ca.pem")
     READER.play(says="m1 runs a follower")
     READER.play("reboot.yml")
+    sees_its_site(READER)
     receipt = READER.send(9, 9)
     for member in (READER, FOUNDER):
         member.has_receipts([receipt])

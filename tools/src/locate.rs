@@ -19,6 +19,7 @@ use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
 use axolotl_settings::{Role, Source, Sources, Value};
 use clap::Args;
 
+pub(crate) use self::search::PLAYBOOK_SITE;
 use self::search::Search;
 use crate::local::LocalChain;
 
@@ -134,6 +135,16 @@ impl ChainArgs {
             }
             .run(),
         }
+    }
+
+    /// Returns the gateway of a settings file that names nothing else, as that of a member's site does.
+    pub(crate) fn lone_gateway(&self, sources: &Sources) -> Option<String> {
+        let search = Search {
+            sources,
+            local: &self.registry.local,
+            purpose: Purpose::Read,
+        };
+        search.lone_gateway()
     }
 
     /// Returns a client with an operator's rights.

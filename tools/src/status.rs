@@ -1,7 +1,10 @@
 //! `axolotl status`: shows the state of the network, as the registry sees it, and of its gateway.
+//! A member or follower sees it through its own nodes instead.
 
 pub(crate) mod gateway;
 mod maintenance;
+mod member;
+pub(crate) mod member_survey;
 mod readiness;
 mod without_registry;
 
@@ -36,6 +39,9 @@ pub struct StatusArgs {
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
+    /// For a member or follower: ask this node of your own at its HTTP_PORT, and no registry. Repeat it for each node.
+    #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with_all = ["docker", "data_dir"])]
+    node: Vec<String>,
     /// Exit with 1 if a critical condition holds, the gateway is not ready, a node or spare is missing, or a maintenance has expired.
     /// Nodes of a zone under maintenance may be absent.
     #[arg(long)]
@@ -56,7 +62,19 @@ pub struct StatusArgs {
     pub timeout: Duration,
 }
 
-/// Prints the status. Without `--check`, the exit code is 0 whenever the registry answered.
+impl StatusArgs {
+    /// Returns the check that was asked for.
+    fn strictness(&self) -> Option<StatusCheckStrictness> {
+        let strictness = if self.strict {
+            StatusCheckStrictness::Strict
+        } else {
+            StatusCheckStrictness::Check
+        };
+        self.check.then_some(strictness)
+    }
+}
+
+/// Prints the status. Without `--check`, the exit code is 0 whenever the registry, or a member's node, answered.
 ///
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
@@ -64,6 +82,13 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     if let Some(url) = &args.gateway {
         options::check_url("--gateway", url)?;
     }
+    for url in &args.node {
+        options::check_url("--node", url)?;
+    }
+    if let Some(code) = Box::pin(member::run_if_named(&args, sources)).await? {
+        return Ok(code);
+    }
+
     let target = args.chain.find(sources, Purpose::Read)?;
     let registry = args
         .chain
@@ -72,7 +97,12 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .with_timeout(args.timeout);
     let mut value = match registry.read("/status").await {
         Ok(value) => value,
-        Err(error) => return Err(without_registry::explain(error, &target, &args, sources).await),
+        Err(error) => {
+            return match Box::pin(member::run_instead_of(&target, &args, sources)).await? {
+                Some(code) => Ok(code),
+                None => Err(without_registry::explain(error, &target, &args, sources).await),
+            };
+        }
     };
     note_supervisor(&mut value)?;
     let trust = rpc_trust(&target, sources);
@@ -81,12 +111,7 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         None => GatewayStatus::of(&registry, sources.is_in_compose, trust, args.timeout).await?,
     };
     let mut faults = Vec::new();
-    if args.check {
-        let check = if args.strict {
-            StatusCheckStrictness::Strict
-        } else {
-            StatusCheckStrictness::Check
-        };
+    if let Some(check) = args.strictness() {
         faults = readiness::faults(
             &registry::read_status(value.clone())?,
             gateway.as_ref(),
@@ -115,14 +140,19 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         }
         output::print(&text)?;
     }
-    for fault in &faults {
+    Ok(conclude(&faults))
+}
+
+/// Prints why the check has failed, if it has, and returns the exit code.
+fn conclude(faults: &[Notice]) -> ExitCode {
+    for fault in faults {
         output::note(&format!("check failed: {fault}"));
     }
-    Ok(if faults.is_empty() {
+    if faults.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
-    })
+    }
 }
 
 /// Adds what only this machine can see: nothing would restart the registry.

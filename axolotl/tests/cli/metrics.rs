@@ -76,6 +76,7 @@ fn alerts_and_board_ask_for_metrics_that_exist() {
     for (file, least) in [
         ("rules.yml", 10),
         ("rules.test.yml", 10),
+        ("member-rules.yml", 4),
         ("grafana/board.json", 30),
     ] {
         let text = read(&format!("docker/monitoring/{file}"));

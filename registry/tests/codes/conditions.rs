@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::{Severity, StatusCheckStrictness, StatusResponse};
+use axolotl_common::{
+    health::{Unready, node::NodeFault},
+    registry_api::{Severity, StatusCheckStrictness, StatusResponse},
+};
 use axolotl_registry::{
     alerts::{
         book::AlertBook,
@@ -34,12 +37,23 @@ fn all() -> Vec<HealthConditionDeclaration> {
 
 pub(super) fn reference() -> String {
     let mut text = String::from("\n## Conditions\n\n");
-    text += "`conditions` in `GET /status`. Each fails its [check](readiness.md) at once, and alerts after its delay.\n\n";
-    text += "| Code | Severity | Delay | Fails | Alert and runbook |\n|---|---|---|---|---|\n";
+    text += "`conditions` in `GET /status`. Each fails its [check](monitoring.md#check-the-chain) at once, and alerts after its delay.\n\n";
+    text += &table_of(all(), "runbooks.md");
+
+    text += "\n## Conditions of nodes\n\n";
+    text += "`conditions` in a node's `GET /status`, and in a [member's `axolotl status`](member-monitoring.md).\n\n";
+    text += &table_of(NodeFault::declarations(), "member-monitoring.md");
+    text.replace("`any other`", "An error of the runtime or the signer")
+}
+
+fn table_of(declarations: Vec<HealthConditionDeclaration>, runbooks: &str) -> String {
+    let mut text = String::from(
+        "| Code | Severity | Delay | Fails | Alert and runbook |\n|---|---|---|---|---|\n",
+    );
     for HealthConditionDeclaration {
         example_notice: sample,
         policy,
-    } in all()
+    } in declarations
     {
         let fails = match policy.fails_status_check_from {
             Some(StatusCheckStrictness::Check) => "`--check`",
@@ -48,7 +62,7 @@ pub(super) fn reference() -> String {
         };
         let alert = policy
             .prometheus_alert_name
-            .map(|alert| format!("[{alert}](runbooks.md#{})", alert.to_lowercase()));
+            .map(|alert| format!("[{alert}]({runbooks}#{})", alert.to_lowercase()));
         text += &format!(
             "| `{}` | {} | {} s | {fails} | {} |\n",
             sample.code,
@@ -57,7 +71,7 @@ pub(super) fn reference() -> String {
             alert.unwrap_or_default()
         );
     }
-    text.replace("`any other`", "An error of the runtime or the signer")
+    text
 }
 
 /// Returns the status of a chain whose only fault is this one.
@@ -155,6 +169,46 @@ fn webhook_rules_and_check_agree_on_every_code() {
             "no condition fires {selector}"
         );
     }
+}
+
+#[test]
+fn every_condition_of_nodes_has_a_rule_for_members_and_a_runbook() {
+    let rules = fs::read_to_string("../docker/monitoring/member-rules.yml").unwrap();
+    let of_registry = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
+    let runbooks = fs::read_to_string("../docs/member-monitoring.md").unwrap();
+    let part = |text: &str, separator: &str, alert: &str| {
+        let mut parts = text.split(separator);
+        let found = parts.find(|part| part.lines().next() == Some(alert));
+        found
+            .unwrap_or_else(|| panic!("no {separator}{alert}"))
+            .to_owned()
+    };
+
+    let mut codes = BTreeSet::new();
+    for declared in NodeFault::declarations() {
+        let code = declared.example_notice.code;
+        let delay = declared.policy.alert_delay_s;
+        assert!(codes.insert(code.clone()), "{code} is declared twice");
+        let Some(alert) = declared.policy.prometheus_alert_name else {
+            continue;
+        };
+
+        let rule = part(&rules, "- alert: ", alert);
+        assert!(rule.contains(&format!("for: {delay}s\n")), "{code}: {rule}");
+        let runbook = part(&runbooks, "\n## ", alert);
+        assert!(
+            runbook.contains(&format!("`{code}`")),
+            "{alert} lacks {code}"
+        );
+
+        // The registry's operator reads the nodes' metrics too, and would be paged twice.
+        let selector = format!(r#"alert="{alert}", delay="{delay}s""#);
+        assert!(!of_registry.contains(&selector), "{selector}");
+    }
+
+    let mut variants = NodeFault::VARIANTS.iter().chain(Unready::VARIANTS);
+    let undeclared = variants.find(|code| **code != "unready" && !codes.contains(**code));
+    assert_eq!(undeclared, None);
 }
 
 #[test]

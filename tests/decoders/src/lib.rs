@@ -715,7 +715,11 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "registry-status",
-        covers: &["tools/client/src/registry.rs", "tools/src/nodes.rs"],
+        covers: &[
+            "tools/client/src/registry.rs",
+            "tools/src/nodes.rs",
+            "tools/src/status/member_survey/endpoints.rs",
+        ],
         samples: || samples::named("status"),
         recode: json::<api::StatusResponse>,
         is_canonical: false,

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{
     PublicKey,
-    registry_api::{NodeState, NodeStatus, VotingFaultCode},
+    registry_api::{
+        ChainView, HealthCondition, NodeState, NodeStatus, StatusCheckStrictness, VotingFaultCode,
+    },
 };
 use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
@@ -72,26 +74,35 @@ fn finding(
     }
 }
 
-/// Returns one finding for each check, always in this order. `access` appears only as a warning.
+/// Returns one finding for each check, always in this order. `health` appears only for a member or
+/// follower, and `access` only as a warning.
 pub fn judge(facts: &Observations) -> Vec<Finding> {
     let registry = facts.registry.as_ref();
     let own = facts.node.as_ref().map(|(own, _)| own);
     let damaged = own.map_or(0, |own| own.damaged_blocks);
+    let view = own.and_then(|own| own.view.as_deref());
+    let is_follower = view.is_some_and(|view| view.is_follower);
+
     let mut findings = vec![
-        registry.map_or_else(|| ok("registry", "none is used"), judge_registry),
+        registry.map_or_else(|| judge_registry_of_node(view), judge_registry),
         registry.map_or_else(
             || ok("dns", "no name is needed"),
             |registry| judge_dns(registry, &facts.ports.rpc.1),
         ),
-        judge_ports(&facts.ports),
+        judge_ports(&facts.ports, is_follower),
         judge_disk(&facts.disk, damaged),
         registry.map_or_else(|| ok("clock", "no registry to compare with"), judge_clock),
-        judge_peers(facts),
+        if is_follower {
+            ok("peers", "a follower needs none")
+        } else {
+            judge_peers(facts)
+        },
         judge_vote(facts),
         judge_genesis(facts),
         judge_version(facts),
     ];
 
+    findings.extend(facts.own_conditions.as_deref().map(judge_conditions));
     if let Some(warning) = &facts.republishing {
         findings.push(finding("access", CheckResult::Warn, warning, None));
     }
@@ -104,6 +115,37 @@ pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding
         finding("registry", CheckResult::Fail, format!("{error:#}"), None),
         judge_disk(disk, 0),
     ]
+}
+
+/// Judges what a member's or follower's own nodes report.
+pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> Finding {
+    let messages = Vec::from_iter(conditions.iter().map(|one| one.message.as_str()));
+    let found = messages.join("; ");
+    let advice = "See `axolotl status`, and docs/member-monitoring.md";
+
+    if conditions.is_empty() {
+        ok("health", "no node reports a fault")
+    } else if conditions
+        .iter()
+        .any(|one| one.fails(StatusCheckStrictness::Check))
+    {
+        fail("health", found, advice)
+    } else {
+        warn("health", found, advice)
+    }
+}
+
+/// Reports a registry that `doctor` has not asked itself.
+fn judge_registry_of_node(view: Option<&ChainView>) -> Finding {
+    match view.filter(|view| view.owner.is_some()) {
+        None => ok("registry", "none is used"),
+        Some(view) if view.registry.is_some() => ok("registry", "the node reaches it"),
+        Some(_) => warn(
+            "registry",
+            "the node does not reach it",
+            "See the line of the health",
+        ),
+    }
 }
 
 fn judge_registry(registry: &RegistryFacts) -> Finding {
@@ -205,13 +247,16 @@ fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {
     }
 }
 
-fn judge_ports(ports: &PortFacts) -> Finding {
-    let named = [
+fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
+    let mut named = vec![
         ("HTTP", "HTTP_PORT", &ports.http),
         ("JSON-RPC", "RPC_PORT", &ports.rpc),
-        ("libp2p", "PORT", &ports.p2p),
     ];
-    for (name, variable, (port, listener)) in named {
+    if !is_follower {
+        named.push(("libp2p", "PORT", &ports.p2p));
+    }
+
+    for (name, variable, (port, listener)) in &named {
         if let Listener::Other { detail } = listener {
             let found = format!("port {port} ({name}) belongs to another program: {detail}");
             let advice = format!("Stop that program, or set {variable} to the node's own port");

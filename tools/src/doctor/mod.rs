@@ -13,7 +13,7 @@ use axolotl_client::{
     output::{self, Colour, ColourArgs},
     registry::{DEFAULT_REGISTRY_URL, RegistryClient, url_of},
 };
-use axolotl_common::tokens::ca_hash_in;
+use axolotl_common::{health::node::conditions_of, tokens::ca_hash_in};
 use axolotl_service::http_client::Trust;
 use axolotl_settings::Sources;
 use clap::Args;
@@ -22,9 +22,11 @@ use serde_json::json;
 use crate::{
     local::home::Home,
     locate::{ChainArgs, Purpose, Target},
+    status::member_survey::{OwnEndpoints, is_of_member},
 };
 
 pub use self::judge::{CheckResult, Finding};
+use self::observe::Observations;
 
 /// Arguments of `axolotl doctor`. Inside a node's container they come from its environment.
 #[derive(Args, Clone, Debug)]
@@ -116,7 +118,18 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         registry: args.registry.clone(),
         ..ChainArgs::of_settings(sources)
     };
-    let target = (!args.without_registry)
+
+    let mut own_conditions = None;
+    if let Some(endpoints) = OwnEndpoints::in_settings(&chain, sources) {
+        let survey = Box::pin(endpoints.ask(&chain, sources, args.timeout)).await?;
+        // A site directory is on an operator's computer, whose ports and disk say nothing.
+        if endpoints.nodes.is_empty() {
+            return report(&args, &[judge::judge_conditions(&survey.conditions())]);
+        }
+        own_conditions = Some(survey.conditions());
+    }
+
+    let target = (!args.without_registry && own_conditions.is_none())
         .then(|| chain.find(sources, Purpose::Read))
         .transpose()?;
     let home = match (&target, args.registry.local.home.as_deref()) {
@@ -137,9 +150,34 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         args.follow(registry, home.as_ref(), sources).await;
     }
     let turning = output::spinner("looking");
-    let facts = observe::observe(&args, registry.as_ref(), home.as_ref().map(Home::path)).await?;
+    let home = home.as_ref().map(Home::path);
+    let mut facts = observe::observe(&args, registry.as_ref(), home).await?;
     turning.finish_and_clear();
+
+    facts.own_conditions = own_conditions;
+    rely_on_node_of_member(&mut facts, args.registry.named().is_some());
     report(&args, &judge::judge(&facts))
+}
+
+/// Takes the node's word in place of the registry's, if the node is a member's and the registry is
+/// not this user's to read. A registry that was named and cannot be reached stays a fault.
+fn rely_on_node_of_member(facts: &mut Observations, is_registry_named: bool) {
+    let Some((node, _)) = facts.node.as_ref().filter(|(node, _)| is_of_member(node)) else {
+        return;
+    };
+    let is_follower = node.view.as_ref().is_some_and(|view| view.is_follower);
+    let is_registry_foreign = match facts.registry.as_ref().map(|registry| &registry.status) {
+        None => true,
+        Some(Ok(_)) => is_follower && !is_registry_named,
+        Some(Err(why)) => why.is_unauthorized() || !is_registry_named,
+    };
+
+    if is_registry_foreign {
+        facts.registry = None;
+        facts
+            .own_conditions
+            .get_or_insert_with(|| conditions_of(node));
+    }
 }
 
 fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {

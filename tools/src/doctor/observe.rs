@@ -17,14 +17,14 @@ use axolotl_client::{
 use axolotl_common::{
     Hash,
     genesis::GenesisDocument,
-    registry_api::{NodeSelfStatus, StatusResponse},
+    registry_api::{HealthCondition, NodeSelfStatus, StatusResponse},
 };
 use axolotl_files::read_if_there;
 use axolotl_genesis::read_served;
 use axolotl_service::{bearer::BearerToken, http_client::Trust, rpc_access::read_plain_token};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use futures::future::join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use super::DoctorArgs;
@@ -47,6 +47,8 @@ pub struct Observations {
     pub template: Option<Result<Vec<String>, Unseen>>,
     /// The warning of a follower or gateway at these ports that republishes a private chain.
     pub republishing: Option<String>,
+    /// What a member's or follower's own nodes report. `None` where the registry's status is read instead.
+    pub own_conditions: Option<Vec<HealthCondition>>,
 }
 
 /// Why a fact is unknown.
@@ -174,6 +176,7 @@ pub async fn observe(
         stored_genesis: args.data_dir.as_deref().and_then(stored_genesis),
         template,
         republishing,
+        own_conditions: None,
     })
 }
 
@@ -382,6 +385,10 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
     }
     match nodes::view(node).await {
         Ok((status, Membership { quorum, validators })) => {
+            // Only this form has the conditions. Early releases refuse it.
+            let with_conditions = node.get("axolotl_status", json!([true])).await;
+            let status = with_conditions.unwrap_or(status);
+
             let keys = validators
                 .into_iter()
                 .map(|member| member.public_key)

@@ -33,7 +33,7 @@ use crate::local::{LocalChain, SERVICE_DIRECTORY};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where the playbooks put the operator's settings on each machine.
-const PLAYBOOK_SITE: &str = "/etc/axolotl/site";
+pub(crate) const PLAYBOOK_SITE: &str = "/etc/axolotl/site";
 
 /// One search for a chain.
 pub(super) struct Search<'a> {
@@ -186,8 +186,7 @@ impl Search<'_> {
             [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
             // A node's or gateway's own file names a registry too, and its JSON-RPC is on this machine.
             [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
-                let url = other.text.replace("localhost", "127.0.0.1");
-                if [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(&url.trim_end_matches('/')) {
+                if is_default_url(&other.text) {
                     return self.by_ports([None, None]);
                 }
                 let [missing, _] = self.purpose.order("axolotl_registry", "axolotl_rpc");
@@ -198,6 +197,17 @@ impl Search<'_> {
             }
             [None, _] => Ok(None),
         }
+    }
+
+    /// Returns the gateway of a client's file that has neither a registry nor its admin token.
+    pub(super) fn lone_gateway(&self) -> Option<String> {
+        let [None, Some(gateway)] = self.urls() else {
+            return None;
+        };
+        let is_alone = is_in_file(&gateway)
+            && self.has_only_client_settings()
+            && self.get("ADMIN_TOKEN_FILE").is_none();
+        (is_alone && !is_default_url(&gateway.text)).then_some(gateway.text)
     }
 
     /// Returns the roles of each key in the settings file.
@@ -395,6 +405,11 @@ impl Search<'_> {
             }
         })
     }
+}
+
+fn is_default_url(url: &str) -> bool {
+    let url = url.replace("localhost", "127.0.0.1");
+    [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(&url.trim_end_matches('/'))
 }
 
 /// Lists the chains that run. Asking Docker takes tens of milliseconds, and fails where there is none.

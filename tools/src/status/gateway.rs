@@ -40,12 +40,17 @@ pub(crate) struct GatewayStatus {
     /// Why it is not ready.
     detail: Option<String>,
     pub(crate) warnings: Vec<Notice>,
+    /// The gateway's nodes that are down or not ready.
+    #[serde(skip)]
+    pub(crate) unready_nodes: Vec<String>,
 }
 
 /// A gateway's `GET /status`.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct OwnStatus {
     warnings: Vec<Notice>,
+    #[serde(default)]
+    unready_nodes: Vec<String>,
 }
 
 /// What a registry's settings say about the gateway.
@@ -138,16 +143,17 @@ impl GatewayStatus {
                 ),
             ),
         };
-        let warnings = match state {
-            GatewayState::Unreachable => Vec::new(),
+        let own = match state {
+            GatewayState::Unreachable => OwnStatus::default(),
             // Earlier releases lack the route.
-            _ => warnings(http, url).await.unwrap_or_default(),
+            _ => own_status(http, url).await.unwrap_or_default(),
         };
         Self {
             url: redacted(url),
             state,
             detail,
-            warnings,
+            warnings: own.warnings,
+            unready_nodes: own.unready_nodes,
         }
     }
 
@@ -168,9 +174,9 @@ impl fmt::Display for GatewayStatus {
     }
 }
 
-async fn warnings(http: &Client, url: &str) -> reqwest::Result<Vec<Notice>> {
+async fn own_status(http: &Client, url: &str) -> reqwest::Result<OwnStatus> {
     let response = http.get(format!("{url}/status")).send().await?;
-    Ok(response.json::<OwnStatus>().await?.warnings)
+    response.json().await
 }
 
 /// Returns the host of a URL, if it is a loopback address.

@@ -39,6 +39,7 @@ mod lost_tails;
 mod lost_volumes;
 mod lying_proposer;
 mod measuring;
+mod members;
 mod moving_in;
 mod name_servers;
 mod observers;

@@ -246,6 +246,9 @@ cd axolotl-*-linux
 ./axolotl --version
 test -s man/man1/axolotl.1
 test -s docs/disasters.md
+test -s monitoring/member-rules.yml
+test -s /usr/share/axolotl/monitoring/member-rules.yml
+test -s /usr/share/axolotl/monitoring/member-prometheus.yml
 test -s /usr/share/doc/axolotl/docs/disasters.md
 for unit in /lib/systemd/system/axolotl-*.service; do
     page=$(sed -n 's/^Documentation=man:\(.*\)(1)$/\1/p' "$unit")

@@ -74,6 +74,7 @@ fn facts() -> Observations {
         stored_genesis: Some(Ok(Hash([7; 32]))),
         template: None,
         republishing: None,
+        own_conditions: None,
     }
 }
 

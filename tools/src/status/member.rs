@@ -1,0 +1,90 @@
+//! `axolotl status` for a member or follower, which asks its own nodes instead of a registry.
+
+use std::{process::ExitCode, time::SystemTime};
+
+use axolotl_client::output;
+use axolotl_common::registry_api::HealthCondition;
+use axolotl_settings::Sources;
+use serde_json::json;
+
+use super::{StatusArgs, conclude};
+use crate::{
+    locate::Target,
+    status::member_survey::{self, MemberSurvey, OwnEndpoints},
+};
+
+/// Shows the member's view, if flags or settings name its endpoints. Otherwise returns `None`.
+pub(super) async fn run_if_named(
+    args: &StatusArgs,
+    sources: &Sources,
+) -> anyhow::Result<Option<ExitCode>> {
+    let mut endpoints = match OwnEndpoints::in_settings(&args.chain, sources) {
+        Some(endpoints) => endpoints,
+        None if args.node.is_empty() => return Ok(None),
+        None => OwnEndpoints {
+            nodes: Vec::new(),
+            gateway: None,
+        },
+    };
+    if !args.node.is_empty() {
+        endpoints.nodes.clone_from(&args.node);
+    }
+    endpoints.gateway = args.gateway.clone().or(endpoints.gateway);
+
+    let survey = endpoints.ask(&args.chain, sources, args.timeout).await?;
+    let code = show(&survey, args)?;
+    let has_answer = survey.newest().is_some();
+    Ok(Some(if has_answer { code } else { ExitCode::FAILURE }))
+}
+
+/// Shows the view of this machine's node, if no registry has answered and the node is a member's.
+pub(super) async fn run_instead_of(
+    target: &Target,
+    args: &StatusArgs,
+    sources: &Sources,
+) -> anyhow::Result<Option<ExitCode>> {
+    let Some(mut endpoints) = OwnEndpoints::instead_of(target, &args.chain, sources) else {
+        return Ok(None);
+    };
+    endpoints.gateway.clone_from(&args.gateway);
+
+    // The user has not asked for this attempt, so the registry's error is the one to report.
+    let survey = endpoints.ask(&args.chain, sources, args.timeout).await;
+    let Some(survey) = survey.ok().filter(MemberSurvey::has_node_of_member) else {
+        return Ok(None);
+    };
+    let code = show(&survey, args)?;
+
+    // Scripts rely on this command to fail while their registry is down.
+    let conditions = survey.conditions();
+    let is_registry_down = conditions
+        .iter()
+        .any(|one| one.code == "registry_unreachable");
+    Ok(Some(if is_registry_down {
+        ExitCode::FAILURE
+    } else {
+        code
+    }))
+}
+
+fn show(survey: &MemberSurvey, args: &StatusArgs) -> anyhow::Result<ExitCode> {
+    let conditions = survey.conditions();
+    let fails = |one: &&HealthCondition| args.strictness().is_some_and(|check| one.fails(check));
+    let faults = Vec::from_iter(conditions.iter().filter(fails).map(HealthCondition::notice));
+
+    if args.output.json {
+        let mut document = json!(survey);
+        document["conditions"] = json!(conditions);
+        if args.check {
+            document["failed_checks"] = json!(faults);
+        }
+        output::print_json(&document)?;
+    } else {
+        output::print(&member_survey::render(
+            survey,
+            SystemTime::now(),
+            args.colour.on(),
+        ))?;
+    }
+    Ok(conclude(&faults))
+}

@@ -1,0 +1,110 @@
+//! What a member or follower learns from its own nodes and gateway (decision 90).
+//!
+//! It has no token of the registry. Each node judges itself, and passes on what the registry says
+//! about its owner. `axolotl status` and `doctor` both read the resulting [`MemberSurvey`].
+
+mod endpoints;
+mod render;
+#[cfg(test)]
+mod tests;
+
+use axolotl_common::{
+    health::node::{NodeFault, conditions_of},
+    registry_api::{HealthCondition, NodeSelfStatus},
+};
+use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
+use serde::Serialize;
+
+pub(crate) use self::{endpoints::OwnEndpoints, render::render};
+use crate::status::gateway::GatewayStatus;
+
+/// The answer of one node.
+#[derive(Debug, Serialize)]
+pub(crate) struct NodeAnswer {
+    /// Where the node was asked, which may be a gateway.
+    url: String,
+    status: Option<NodeSelfStatus>,
+    /// Why there is no status.
+    error: Option<String>,
+}
+
+/// The answers of a member's nodes and gateway.
+#[derive(Debug, Serialize)]
+pub(crate) struct MemberSurvey {
+    #[serde(rename = "own_nodes")]
+    nodes: Vec<NodeAnswer>,
+    gateway: Option<GatewayStatus>,
+}
+
+impl MemberSurvey {
+    fn statuses(&self) -> impl Iterator<Item = &NodeSelfStatus> {
+        self.nodes.iter().filter_map(|node| node.status.as_ref())
+    }
+
+    /// Returns the status of the node with the newest view of the chain.
+    pub(crate) fn newest(&self) -> Option<&NodeSelfStatus> {
+        self.statuses()
+            .max_by_key(|status| (status.epoch, status.height))
+    }
+
+    /// Returns whether a node that answered is a follower, or belongs to an owner.
+    pub(crate) fn has_node_of_member(&self) -> bool {
+        self.statuses().any(is_of_member)
+    }
+
+    /// Returns everything that is wrong. What several nodes report alike is listed once.
+    pub(crate) fn conditions(&self) -> Vec<HealthCondition> {
+        let of_nodes = self.nodes.iter().flat_map(conditions_of_node);
+        let of_gateway = self.gateway.iter().flat_map(conditions_of_gateway);
+
+        let mut found: Vec<HealthCondition> = Vec::new();
+        for condition in of_nodes.chain(of_gateway) {
+            match found
+                .iter_mut()
+                .find(|one| one.notice() == condition.notice())
+            {
+                Some(same) => same.severity = same.severity.max(condition.severity),
+                None => found.push(condition),
+            }
+        }
+        found
+    }
+}
+
+/// Returns whether a node is a follower, or belongs to an owner.
+pub(crate) fn is_of_member(status: &NodeSelfStatus) -> bool {
+    let view = status.view.as_ref();
+    view.is_some_and(|view| view.is_follower || view.owner.is_some())
+}
+
+fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
+    let Some(status) = &node.status else {
+        let fault = NodeFault::NoStatus {
+            url: node.url.clone(),
+            cause: node.error.clone().unwrap_or_default(),
+        };
+        return vec![fault.raise()];
+    };
+
+    let mut found = conditions_of(status);
+    for condition in &mut found {
+        condition.node.clone_from(&status.node_id);
+    }
+    found
+}
+
+fn conditions_of_gateway(gateway: &GatewayStatus) -> Vec<HealthCondition> {
+    let mut found = Vec::new();
+    if !gateway.is_ready() {
+        let state = gateway.to_string();
+        found.push(raise(&ChainFault::Gateway { state }));
+    }
+
+    // A gateway prefers ready nodes, so the status that it passes on says nothing about the others.
+    let unready = gateway.unready_nodes.iter().cloned();
+    found.extend(unready.map(|node| NodeFault::GatewayNodeUnready { node }.raise()));
+
+    let warnings = gateway.warnings.iter().cloned();
+    found.extend(warnings.map(|why| NodeFault::GatewayWarning { why }.raise()));
+    found
+}

@@ -1,0 +1,213 @@
+//! Finds a member's own nodes and gateway, and asks them.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow, bail};
+use axolotl_client::{
+    http::{cause, client_of, rpc_client},
+    options::{RpcTokenArgs, asked_at},
+};
+use axolotl_common::registry_api::{NodeSelfStatus, Problem};
+use axolotl_service::{basic_auth::redacted, rpc_access::read_plain_token};
+use axolotl_settings::{Role, Sources};
+use futures::future::join_all;
+use reqwest::{Client, StatusCode};
+use serde_json::json;
+
+use super::{MemberSurvey, NodeAnswer};
+use crate::{
+    local::{SERVICE_DIRECTORY, home::Home},
+    locate::{ChainArgs, PLAYBOOK_SITE, Target, is_flag, rpc_trust},
+    status::gateway::GatewayStatus,
+};
+
+const DEFAULT_HTTP_PORT: u16 = 8080;
+
+/// The addresses at which a member asks.
+#[derive(Debug)]
+pub(crate) struct OwnEndpoints {
+    /// The URL of each node's `HTTP_PORT`.
+    pub(crate) nodes: Vec<String>,
+    pub(crate) gateway: Option<String>,
+}
+
+impl OwnEndpoints {
+    /// Returns the endpoints if the settings name no registry, and can only be a follower's or those
+    /// of a member's site directory.
+    pub(crate) fn in_settings(chain: &ChainArgs, sources: &Sources) -> Option<Self> {
+        if names_chain(chain, sources) || setting(sources, Role::Client, "REGISTRY_URL").is_some() {
+            return None;
+        }
+        if setting(sources, Role::Node, "FOLLOW").is_some() {
+            return Some(Self::of_local_node(sources));
+        }
+
+        let gateway = chain.lone_gateway(sources)?;
+        let file = sources.config.as_ref()?;
+        let is_on_own_machine = file.path.starts_with(PLAYBOOK_SITE);
+        Some(Self {
+            nodes: Vec::from_iter(is_on_own_machine.then(|| local_node_url(sources))),
+            gateway: Some(gateway),
+        })
+    }
+
+    /// Returns this machine's node, for a command that has got no answer from a registry.
+    ///
+    /// Returns `None` if the command is about a particular registry, or this machine has one. A
+    /// check of that registry must not pass because some node is healthy.
+    pub(crate) fn instead_of(
+        target: &Target,
+        chain: &ChainArgs,
+        sources: &Sources,
+    ) -> Option<Self> {
+        let has_own_registry = matches!(target, Target::Local(_))
+            || Path::new(SERVICE_DIRECTORY).exists()
+            || Home::new(chain.registry.local.home.as_deref()).is_ok_and(|home| home.is_marked());
+
+        (!has_own_registry && !names_chain(chain, sources)).then(|| Self::of_local_node(sources))
+    }
+
+    fn of_local_node(sources: &Sources) -> Self {
+        Self {
+            nodes: vec![local_node_url(sources)],
+            gateway: None,
+        }
+    }
+
+    /// Asks all endpoints at once. One that fails is part of the result.
+    ///
+    /// # Errors
+    /// When a token file cannot be read, or a URL is invalid.
+    pub(crate) async fn ask(
+        &self,
+        chain: &ChainArgs,
+        sources: &Sources,
+        timeout: Duration,
+    ) -> anyhow::Result<MemberSurvey> {
+        let of_gateway = async {
+            match &self.gateway {
+                Some(url) => ask_gateway(url, sources, timeout).await.map(Some),
+                None => Ok(None),
+            }
+        };
+        let (mut nodes, of_gateway) =
+            tokio::try_join!(self.ask_nodes(chain, sources, timeout), of_gateway)?;
+
+        // The node behind the gateway may have answered already. An unready gateway has a condition
+        // of its own, which its failure to reach a node would only repeat.
+        let (gateway, behind) = of_gateway.unzip();
+        let key = |node: &NodeAnswer| node.status.as_ref().map(|status| status.public_key);
+        let is_news = |behind: &NodeAnswer| match key(behind) {
+            Some(behind) => nodes.iter().all(|node| key(node) != Some(behind)),
+            None => gateway.as_ref().is_some_and(GatewayStatus::is_ready),
+        };
+        let behind = behind.filter(is_news);
+        nodes.extend(behind);
+
+        Ok(MemberSurvey { nodes, gateway })
+    }
+
+    async fn ask_nodes(
+        &self,
+        chain: &ChainArgs,
+        sources: &Sources,
+        timeout: Duration,
+    ) -> anyhow::Result<Vec<NodeAnswer>> {
+        let Some(first) = self.nodes.first() else {
+            return Ok(Vec::new());
+        };
+
+        // The settings that release 0.6 wrote on a member's machine do not name the token beside them.
+        let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
+        let has_site_settings =
+            (sources.config.as_ref()).is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE));
+        let token_file = chain.registry.read_token_file.clone();
+        let token_file = token_file.or(has_site_settings.then_some(site_token));
+        let token = token_file.map(|file| {
+            read_plain_token(&file).with_context(|| format!("--read-token-file {}", file.display()))
+        });
+
+        let trust = rpc_trust(&Target::Url { url: first.clone() }, sources);
+        let http = client_of(trust, token.transpose()?.as_ref(), timeout)?;
+        let answers = self.nodes.iter().map(async |url| {
+            let status = ask_node(&http, url).await;
+            answer(url, status)
+        });
+        Ok(join_all(answers).await)
+    }
+}
+
+fn setting(sources: &Sources, role: Role, name: &str) -> Option<String> {
+    let text = sources.get(role, name)?.text;
+    (!text.is_empty()).then_some(text)
+}
+
+/// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL` does not.
+fn names_chain(chain: &ChainArgs, sources: &Sources) -> bool {
+    chain.registry.local.docker
+        || chain.data_dir.is_some()
+        || is_flag(sources, "AXOLOTL_HOME")
+        || is_flag(sources, "REGISTRY_URL")
+        || setting(sources, Role::Client, "AXOLOTL_REGISTRY").is_some()
+}
+
+fn local_node_url(sources: &Sources) -> String {
+    let address = setting(sources, Role::Node, "BIND_ADDR").and_then(|text| text.parse().ok());
+    let host = address.map_or(IpAddr::from(Ipv4Addr::LOCALHOST), asked_at);
+    let port = setting(sources, Role::Node, "HTTP_PORT").and_then(|text| text.trim().parse().ok());
+
+    let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_HTTP_PORT));
+    format!("http://{address}")
+}
+
+fn answer(url: &str, status: anyhow::Result<NodeSelfStatus>) -> NodeAnswer {
+    NodeAnswer {
+        url: redacted(url),
+        error: status.as_ref().err().map(|error| format!("{error:#}")),
+        status: status.ok(),
+    }
+}
+
+async fn ask_node(http: &Client, url: &str) -> anyhow::Result<NodeSelfStatus> {
+    let request = http.get(format!("{}/status", url.trim_end_matches('/')));
+    let unreachable = |error: reqwest::Error| anyhow!(cause(&error.without_url()));
+    let response = request.send().await.map_err(unreachable)?;
+    let code = response.status();
+    let body = response.bytes().await.map_err(unreachable)?;
+
+    if code == StatusCode::UNAUTHORIZED {
+        bail!("it needs its read token; name the file with --read-token-file");
+    }
+    if let Ok(problem) = serde_json::from_slice::<Problem>(&body) {
+        bail!("{}", problem.detail);
+    }
+    serde_json::from_slice(&body).map_err(|_| {
+        anyhow!("this is not the HTTP_PORT of a node ({DEFAULT_HTTP_PORT} by default)")
+    })
+}
+
+/// Probes a gateway, and asks it for the status of one of its nodes.
+async fn ask_gateway(
+    url: &str,
+    sources: &Sources,
+    timeout: Duration,
+) -> anyhow::Result<(GatewayStatus, NodeAnswer)> {
+    let target = Target::Url {
+        url: url.to_owned(),
+    };
+    let trust = rpc_trust(&target, sources);
+    let token = RpcTokenArgs {
+        rpc_token_file: setting(sources, Role::Client, "RPC_TOKEN_FILE").map(Into::into),
+    };
+    let rpc = rpc_client(url, trust.clone(), token.read()?.as_ref(), timeout)?;
+
+    let (gateway, status) = tokio::join!(
+        GatewayStatus::at(url, trust, timeout),
+        rpc.get("axolotl_status", json!([true]))
+    );
+    Ok((gateway?, answer(url, status.map_err(Into::into))))
+}

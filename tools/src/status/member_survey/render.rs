@@ -1,0 +1,140 @@
+//! The text of `axolotl status` for a member or follower.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use axolotl_client::{
+    output::Colour,
+    table::{self, Cell, plain},
+};
+use axolotl_common::registry_api::{
+    ChainView, HealthCondition, NodeSelfStatus, RegistryView, StatusCheckStrictness, ValidatorView,
+};
+
+use super::MemberSurvey;
+use crate::status;
+
+/// Returns the survey as text at time `now`, with whatever is wrong first.
+pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> String {
+    let conditions = survey.conditions();
+    let mut lines = Vec::from_iter(conditions.iter().map(|one| describe(one, colours)));
+
+    let newest = survey.newest();
+    let view = newest.and_then(|status| status.view.as_deref());
+    lines.extend(newest.map(|status| headline(status, now)));
+    for node in &survey.nodes {
+        let summary = node.status.as_ref().map(summary);
+        lines.extend(summary.map(|summary| format!("{}: {summary}", node.url)));
+    }
+    lines.extend(survey.gateway.as_ref().map(ToString::to_string));
+
+    let Some(view) = view else {
+        return lines.join("\n") + "\n";
+    };
+    lines.extend(proposal_lines(view));
+    lines.extend(view.registry.iter().flat_map(registry_lines));
+
+    let rows = Vec::from_iter(view.validators.iter().map(|seat| row(seat, view)));
+    let seats = table::render(["VALIDATOR", "OWNER", "VOTES", "REACHED"], &rows, colours);
+    format!("{}\n\n{seats}", lines.join("\n"))
+}
+
+fn describe(condition: &HealthCondition, colours: bool) -> String {
+    let (word, colour) = if condition.fails(StatusCheckStrictness::Check) {
+        ("Fault", Colour::Red)
+    } else {
+        ("Warning", Colour::Yellow)
+    };
+    let reporter = condition.node.as_ref();
+    let reporter = reporter.map_or(String::new(), |node| format!(", as {node} reports"));
+
+    colour.paint(&format!("{word}{reporter}: {}", condition.message), colours)
+}
+
+fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
+    let chain = status.chain_id.map_or("?".to_owned(), |id| id.to_string());
+    let position = format!(
+        "Chain {chain}, height {}, epoch {}",
+        status.height, status.epoch
+    );
+    let Some(view) = &status.view else {
+        return position;
+    };
+
+    let since_1970 = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let age = Duration::from_secs(since_1970.as_secs().saturating_sub(view.head_timestamp));
+    format!(
+        "{position}, quorum {}; the last block is {} old",
+        view.quorum,
+        humantime::format_duration(age)
+    )
+}
+
+/// Returns what a node is, and how far it has got.
+fn summary(status: &NodeSelfStatus) -> String {
+    let view = status.view.as_deref();
+    let kind = match view {
+        Some(view) if view.is_follower => "a follower",
+        _ if status.is_validator => "a validator",
+        _ => "a non-validator",
+    };
+    let label = status.node_id.as_ref();
+    let label = label.map_or(String::new(), |label| format!("{label}, "));
+    let owner = view.and_then(|view| view.owner.as_ref());
+    let owner = owner.map_or(String::new(), |owner| format!(" of {owner}"));
+
+    let summary = format!("{label}{kind}{owner}, at block {}", status.height);
+    if view.is_some() {
+        return summary;
+    }
+    format!(
+        "{summary}; release {} does not report spares, disks or the registry",
+        status.software_version
+    )
+}
+
+fn proposal_lines(view: &ChainView) -> Vec<String> {
+    let proposal = view.proposal.iter();
+    let mut lines = Vec::from_iter(proposal.map(|proposal| format!("Proposal {proposal}")));
+
+    if !view.awaited_owners.is_empty() {
+        let owners = Vec::from_iter(view.awaited_owners.iter().map(ToString::to_string));
+        lines.push(format!("Not yet approved by: {}", owners.join(", ")));
+    }
+    lines
+}
+
+/// Returns the registry's view, marked as such.
+fn registry_lines(registry: &RegistryView) -> Vec<String> {
+    let mut lines = vec![format!(
+        "The registry says: spares ready: {}",
+        registry.spare_count
+    )];
+
+    for node in &registry.nodes {
+        let detail = node.state_explanation.as_ref();
+        let detail = detail.map_or(String::new(), |detail| format!(" ({detail})"));
+        let role = status::role(node.role);
+        let state = status::state(node.state);
+        lines.push(format!("  {}: {role}, {state}{detail}", node.node_id));
+    }
+    let warnings = registry.warnings.iter();
+    lines.extend(warnings.map(|warning| format!("  {warning}")));
+    lines
+}
+
+fn row(seat: &ValidatorView, view: &ChainView) -> [Cell; 4] {
+    let answer = |fact: Option<bool>| match fact {
+        Some(true) => ("yes".to_owned(), Colour::Green),
+        Some(false) => ("no".to_owned(), Colour::Red),
+        None => ("unknown".to_owned(), Colour::Faint),
+    };
+    let owner = seat.owner.as_ref();
+
+    [
+        plain(seat.node_id.as_str()),
+        plain(owner.map_or("-".to_owned(), ToString::to_string)),
+        answer(seat.voting),
+        // A follower has no connection to validators.
+        answer((!view.is_follower).then_some(seat.is_reachable)),
+    ]
+}
