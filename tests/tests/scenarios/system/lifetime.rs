@@ -15,6 +15,7 @@
 //! - a reboot under maintenance causes no replacement and no recovery, and is refused if the quorum needs the machine;
 //! - after an outage or a random kill of the archiver, exactly one runs and catches up; in the end the archive verifies without
 //!   a gap;
+//! - whenever a member's own check passes, its validator votes and its spare can take over;
 //! - afterwards zones are balanced, spares are back, and alerts are resolved.
 //!
 //! Machines are loopback addresses, and managed nodes are processes in one zone. Add an action in `lifetime/actions.rs`. That
@@ -29,6 +30,7 @@ mod governance;
 mod green;
 mod halts;
 mod maintenance;
+mod members;
 mod outages;
 mod regressions;
 mod shell;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::{
     deployment::{Deployment, VALIDATORS, registry_dir},
-    governance, halts, maintenance, outages,
+    governance, halts, maintenance, members, outages,
     shell::Kind,
     site::{Site, validators},
     view::View,
@@ -39,6 +39,8 @@ pub(super) enum Action {
     MoveGenesis,
     CommandTimesOut,
     Govern,
+    MemberOutage,
+    MemberDiskFull,
 }
 
 impl Action {
@@ -91,6 +93,9 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
     if deployment.owners {
         all.extend([Govern, Govern]);
     }
+    if deployment.owners && deployment.spares() > 0 {
+        all.extend([MemberOutage, MemberDiskFull]);
+    }
     if deployment.etcd {
         all.extend([Restart(Kind::Etcd), Reboot, RebuildEtcdMember]);
     }
@@ -117,6 +122,10 @@ pub(super) async fn perform(
         Action::MuteRelease => halts::mute_release(site).await?,
         Action::LateFailure => halts::late_failure(site).await?,
         Action::Govern => governance::interleave(site, dice).await?,
+        Action::MemberOutage | Action::MemberDiskFull => {
+            let is_disk_full = matches!(action, Action::MemberDiskFull);
+            Box::pin(members::suffer(site, dice, is_disk_full)).await?;
+        }
         Action::Reboot | Action::LoseMachine => {
             let machine = dice.pick(&site.deployment.machines);
             outages::lose_machine(site, machine, matches!(action, Action::Reboot)).await?;

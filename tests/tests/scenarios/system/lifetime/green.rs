@@ -7,10 +7,10 @@ use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeSelfStatus, StatusResponse, ZoneLossEffect};
 use serde_json::json;
 
-use super::{shell::Kind, site::Site};
+use super::{members, shell::Kind, site::Site};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// For how long the check may pass wrongly (docs/readiness.md).
+/// For how long the check may pass wrongly (docs/monitoring.md).
 const DETECTION_TIME: Duration = Duration::from_secs(30);
 
 /// Returns once the check has passed wrongly for too long.
@@ -31,7 +31,12 @@ pub(super) async fn lasting_lie(site: &Site) -> anyhow::Error {
 }
 
 /// Fails if the check passes although a seat is empty, a receipt is missing, or a tolerated failure would halt the chain.
+/// The same goes for each member's own check.
 pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
+    for member in members::with_spares(site) {
+        member.is_check_true(site).await?;
+    }
+
     let check = site
         .shell
         .poll(&format!("{} --strict --json", site.check_command()))
