@@ -160,6 +160,8 @@ async fn only_a_trusted_block_exposes_a_receipt_that_a_restore_abandoned() -> an
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     let genesis = shell.status().await?.genesis_hash.context("no genesis")?;
+    // A block can be restored only from a base snapshot below it.
+    shell.archived(1).await?;
     let kept = shell.archive_transfer(&gateway).await?;
     let abandoned = shell.archive_transfer(&gateway).await?;
     prove_in(&shell, &abandoned, "").await?;

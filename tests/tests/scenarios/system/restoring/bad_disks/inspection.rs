@@ -25,7 +25,7 @@ const COMMANDS: [(&str, bool); 17] = [
         true,
     ),
     (
-        "restore archive --password-file pass --height 5 --dry-run",
+        "restore archive --password-file pass --height HEIGHT --dry-run",
         true,
     ),
     ("prune --dry-run", true),
@@ -70,7 +70,7 @@ fn list(directory: &Path, listing: &mut Listing) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn inspect(site: &Site, is_sound: bool) -> anyhow::Result<()> {
+async fn inspect(site: &Site, restorable: u64, is_sound: bool) -> anyhow::Result<()> {
     let listing = || {
         let mut listing = Listing::new();
         ["chain", "archive"]
@@ -85,7 +85,9 @@ async fn inspect(site: &Site, is_sound: bool) -> anyhow::Result<()> {
             .into_iter()
             .filter(|(command, _)| node == 1 || command.contains("DATA"))
         {
-            let line = command.replace("DATA", &format!("chain/nodes/node{node}/data"));
+            let line = command
+                .replace("DATA", &format!("chain/nodes/node{node}/data"))
+                .replace("HEIGHT", &restorable.to_string());
             if !site.shell.output(&line).await?.0 && is_sound && succeeds {
                 faults.push(format!("`{line}` fails"));
             }
@@ -107,8 +109,8 @@ async fn inspect(site: &Site, is_sound: bool) -> anyhow::Result<()> {
 async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Result<()> {
     let mut dice = Dice::new("inspection");
     let mut site = Site::new(4, TO_DIRECTORY).await?;
-    // Block 5 can be restored only from a base below it.
-    site.shell.archived(1).await?;
+    // On a busy machine, the first base snapshot may lie above any fixed height.
+    let restorable = site.shell.archived(1).await?;
     site.transfer(9, 0).await?;
     site.shell.run("down").await?;
     // After the power cut there are blocks on both sides of the checkpoint, and stores that were not closed.
@@ -116,7 +118,7 @@ async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Resul
     site.transfer(2, 0).await?;
     site.shell.archived(site.last_block()).await?;
     site.cut_power().await?;
-    inspect(&site, true).await?;
+    inspect(&site, restorable, true).await?;
 
     lose_blocks(&site.data(1), site.receipts[8].block_number)?;
     fs::write(site.data(2).join("state.redb"), [0x5a; 8_192])?;
@@ -125,7 +127,7 @@ async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Resul
     for log in ["blocks", "consensus"] {
         lose_tail(&segment(&site.data(4), log), 100)?;
     }
-    inspect(&site, false).await?;
+    inspect(&site, restorable, false).await?;
 
     let all = [
         files(&site.shell.path("chain"))?,
@@ -139,5 +141,5 @@ async fn inspection_changes_no_file_of_sound_or_damaged_disks() -> anyhow::Resul
             _ => {}
         }
     }
-    inspect(&site, false).await
+    inspect(&site, restorable, false).await
 }
