@@ -165,5 +165,10 @@ async fn lose_the_active_replica(cluster: &KubernetesCluster) -> anyhow::Result<
         "MEASURED the active replica's host off, with {lost:?}: all vote after {:.1?}",
         started.elapsed()
     );
-    is_upgraded(cluster).await
+
+    // The successor's pod gets its label in the registry's next pass, which may follow its first vote.
+    wait::until_polling("the new image everywhere", AGAIN, POLL, async || {
+        is_upgraded(cluster).await
+    })
+    .await
 }
