@@ -1,10 +1,10 @@
 //! Inputs of the registries: the running instances from the runtime; registrations, reports and results of directives
 //! from the nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 use axolotl_common::{
-    Height, KeyPair, NodeId, ProcessId, SupportedVersions, VolumeId,
+    Height, KeyPair, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId,
     params::PARAMS_VERSION,
     registry_api::{
         ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role, RuntimeInfo,
@@ -30,6 +30,17 @@ use crate::sim::{
 /// The key of a node that nobody approved.
 pub(super) fn stranger() -> KeyPair {
     KeyPair::from_seed(&[0xee; 32])
+}
+
+/// Adds the stranger to the peers of a node that has any. If no validator reached it, the registry
+/// would pass it over as cut off, and no run would test that it needs an approval.
+fn with_stranger(mut peers: Vec<PublicKey>) -> Vec<PublicKey> {
+    static STRANGER: LazyLock<PublicKey> = LazyLock::new(|| stranger().public());
+
+    if !peers.is_empty() {
+        peers.push(*STRANGER);
+    }
+    peers
 }
 
 impl World {
@@ -441,7 +452,7 @@ impl World {
             params: None,
             block_retention: self.history_report(node).filter(|_| floor.is_none()),
             peer_count: 0,
-            reachable_peers: others.map(|other| other.key.public()).collect(),
+            reachable_peers: with_stranger(others.map(|other| other.key.public()).collect()),
             syncing: running.syncing,
             catch_up_progress: None,
             resources: if self.setup.is_hand_started {
