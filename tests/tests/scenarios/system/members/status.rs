@@ -129,7 +129,7 @@ async fn a_follower_passes_its_checks_until_it_is_cut_off() -> anyhow::Result<()
     consortium.finish().await
 }
 
-/// Returns the command of the manual's line for cron, with less patience.
+/// Returns the command of the manual's line for cron, with a shorter timeout.
 fn cron_command() -> anyhow::Result<String> {
     let manual = fs::read_to_string(binaries::repository().join("docs/member-monitoring.md"))?;
     let line = manual
