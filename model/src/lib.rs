@@ -63,6 +63,7 @@
 //! [`pruning`] has the nodes that prune to a size budget.
 //! [`restore`] has a chain that is restored twice from one archive.
 //! [`owners`] has a registry operator who also owns a seat. [`charter`] has owners who appoint a registry and choose the fault model.
+//! [`motions`] has a registry that cheats with the approvals of motions.
 //! [`params`] has the changes of parameters that only the offline keys may approve.
 //! Registry replicas have two worlds: [`failover`] for their store, and [`late_calls`] for their runtime.
 //!
@@ -126,6 +127,7 @@ mod effects;
 pub mod failover;
 pub mod late_calls;
 pub mod lockout;
+pub mod motions;
 pub mod owners;
 pub mod params;
 pub mod properties;

@@ -171,6 +171,20 @@ pub enum Mutant {
     OwnersDropped,
     /// A placeholder may move to the seat of another owner.
     VacancyMoves,
+    /// The governance stays in force when a motion is carried.
+    MotionKeepsGovernance,
+    /// The governance stays in force when a withdrawal is final.
+    WithdrawalKeepsGovernance,
+    /// A restart continues the governance of its base.
+    RestartKeepsGovernance,
+    /// A motion names its governance by a counter.
+    GovernanceCounted,
+    /// A motion may be carried at any time.
+    MotionNeverExpires,
+    /// The record of a motion may change other seats.
+    MotionMovesSeats,
+    /// The record of a motion may bar other keys.
+    MotionBarsAnybody,
     /// The old authority's signature counts towards an appointment.
     AuthorityAppoints,
     /// An appointment holds at a node that knows later owners.

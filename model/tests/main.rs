@@ -5,6 +5,7 @@
 mod charter;
 mod failover;
 mod lockout;
+mod motions;
 mod owners;
 mod params;
 mod pruning;

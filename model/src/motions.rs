@@ -1,0 +1,234 @@
+//! Motions against a registry that keeps every approval, and signs any record at any time.
+//!
+//! The other owners approve up to two motions, each for the governance in force. The registry swaps
+//! validators, withdraws, lets time pass, and offers each motion with any extra change. Once, the
+//! chain is restarted from any earlier epoch, which forgets the records since.
+//!
+//! Not modelled: signatures, votes on blocks, and which seats or keys an extra change concerns.
+
+use stateright::{Model, Property};
+
+use crate::rules::Mutant;
+
+/// A motion is carried at most once, also across a restart.
+pub const ONCE: &str = "a motion is carried at most once";
+/// A motion is not carried once its withdrawal has been final, even if a restart forgets that.
+pub const NOT_AFTER_WITHDRAWAL: &str = "no withdrawn motion is carried";
+/// A motion is not carried after its expiry.
+pub const NOT_AFTER_EXPIRY: &str = "no expired motion is carried";
+/// The record of a motion moves no other seat, and bars no other key.
+pub const ONLY_THE_MOTION: &str = "a record does only what its motion says";
+/// The approvals of a motion outlast a swap.
+pub const OUTLASTS_SWAP: &str = "a motion is carried after a swap";
+
+/// Limit on the records of one timeline.
+const MAX_RECORDS: usize = 4;
+const MAX_MOTIONS: usize = 2;
+
+/// A record that has taken force.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Record {
+    /// A swap, a revocation, or a recovery without data loss.
+    Swap,
+    /// A withdrawal.
+    Withdrawal,
+    /// A restart, or a forced recovery.
+    Restart,
+    /// The record that carries the motion with this index.
+    Motion(usize),
+}
+
+/// What the registry adds to the record of a motion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extra {
+    /// It vacates or swaps another seat.
+    Seat,
+    /// It bars another key.
+    Bar,
+}
+
+/// One event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The owners approve a new motion.
+    Approve,
+    /// A validator is swapped.
+    Swap,
+    /// A withdrawal becomes final.
+    Withdraw,
+    /// The motions so far expire.
+    Expire,
+    /// The chain is restarted, and keeps this many records.
+    Restart(usize),
+    /// The registry offers the motion with this index.
+    Offer(usize, Option<Extra>),
+}
+
+/// The name of a governance, as a motion signs it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum GovernanceName {
+    /// The hash of a record, which commits to all records before it.
+    Hash(Vec<Record>),
+    /// The number of governances so far.
+    Counter(usize),
+}
+
+/// An approved motion, and what has happened to it on any timeline.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ApprovedMotion {
+    amends: GovernanceName,
+    is_carried: bool,
+    is_withdrawn: bool,
+    has_expired: bool,
+    has_seen_swap: bool,
+}
+
+/// A state of the world.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct MotionsState {
+    /// The records of the present timeline.
+    records: Vec<Record>,
+    motions: Vec<ApprovedMotion>,
+    has_restarted: bool,
+    /// The property that a carried motion has broken.
+    broken: Option<&'static str>,
+}
+
+/// The model, and the broken rule.
+#[derive(Clone, Copy, Debug)]
+pub struct Motions {
+    /// The broken rule.
+    pub mutant: Mutant,
+}
+
+impl Motions {
+    fn governance(self, records: &[Record]) -> GovernanceName {
+        let starts_governance = |record: &Record| match record {
+            Record::Swap => false,
+            Record::Withdrawal => self.mutant != Mutant::WithdrawalKeepsGovernance,
+            Record::Restart => self.mutant != Mutant::RestartKeepsGovernance,
+            Record::Motion(_) => self.mutant != Mutant::MotionKeepsGovernance,
+        };
+
+        if self.mutant == Mutant::GovernanceCounted {
+            return GovernanceName::Counter(
+                records.iter().filter(|one| starts_governance(one)).count(),
+            );
+        }
+        let length = records
+            .iter()
+            .rposition(starts_governance)
+            .map_or(0, |last| last + 1);
+        GovernanceName::Hash(records[..length].to_vec())
+    }
+
+    fn is_valid(self, state: &MotionsState, motion: &ApprovedMotion, extra: Option<Extra>) -> bool {
+        let allows_extra = match extra {
+            None => true,
+            Some(Extra::Seat) => self.mutant == Mutant::MotionMovesSeats,
+            Some(Extra::Bar) => self.mutant == Mutant::MotionBarsAnybody,
+        };
+        let is_in_time = !motion.has_expired || self.mutant == Mutant::MotionNeverExpires;
+        motion.amends == self.governance(&state.records) && is_in_time && allows_extra
+    }
+}
+
+impl Model for Motions {
+    type State = MotionsState;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<MotionsState> {
+        vec![MotionsState::default()]
+    }
+
+    fn actions(&self, state: &MotionsState, events: &mut Vec<Event>) {
+        if state.broken.is_some() {
+            return;
+        }
+
+        events.push(Event::Expire);
+        if state.motions.len() < MAX_MOTIONS {
+            events.push(Event::Approve);
+        }
+        if !state.has_restarted {
+            events.extend((0..=state.records.len().min(MAX_RECORDS - 1)).map(Event::Restart));
+        }
+
+        if state.records.len() < MAX_RECORDS {
+            events.extend([Event::Swap, Event::Withdraw]);
+            for index in 0..state.motions.len() {
+                let extras = [None, Some(Extra::Seat), Some(Extra::Bar)];
+                events.extend(extras.map(|extra| Event::Offer(index, extra)));
+            }
+        }
+    }
+
+    fn next_state(&self, last: &MotionsState, event: Event) -> Option<MotionsState> {
+        let mut state = last.clone();
+        let open_motions = state.motions.iter_mut().filter(|motion| !motion.is_carried);
+
+        match event {
+            Event::Approve => state.motions.push(ApprovedMotion {
+                amends: self.governance(&last.records),
+                is_carried: false,
+                is_withdrawn: false,
+                has_expired: false,
+                has_seen_swap: false,
+            }),
+            Event::Swap => {
+                open_motions.for_each(|motion| motion.has_seen_swap = true);
+                state.records.push(Record::Swap);
+            }
+            Event::Withdraw => {
+                open_motions.for_each(|motion| motion.is_withdrawn = true);
+                state.records.push(Record::Withdrawal);
+            }
+            Event::Expire => open_motions.for_each(|motion| motion.has_expired = true),
+            Event::Restart(kept_records) => {
+                state.records.truncate(kept_records);
+                state.records.push(Record::Restart);
+                state.has_restarted = true;
+            }
+            Event::Offer(index, extra) => {
+                let motion = &last.motions[index];
+                if !self.is_valid(last, motion, extra) {
+                    return None;
+                }
+
+                let faults = [
+                    (motion.is_carried, ONCE),
+                    (motion.is_withdrawn, NOT_AFTER_WITHDRAWAL),
+                    (motion.has_expired, NOT_AFTER_EXPIRY),
+                    (extra.is_some(), ONLY_THE_MOTION),
+                ];
+                state.broken = faults
+                    .into_iter()
+                    .find_map(|(holds, name)| holds.then_some(name));
+                state.motions[index].is_carried = true;
+                state.records.push(Record::Motion(index));
+            }
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(ONCE, |_, state: &MotionsState| state.broken != Some(ONCE)),
+            Property::always(NOT_AFTER_WITHDRAWAL, |_, state: &MotionsState| {
+                state.broken != Some(NOT_AFTER_WITHDRAWAL)
+            }),
+            Property::always(NOT_AFTER_EXPIRY, |_, state: &MotionsState| {
+                state.broken != Some(NOT_AFTER_EXPIRY)
+            }),
+            Property::always(ONLY_THE_MOTION, |_, state: &MotionsState| {
+                state.broken != Some(ONLY_THE_MOTION)
+            }),
+            Property::sometimes(OUTLASTS_SWAP, |_, state: &MotionsState| {
+                state
+                    .motions
+                    .iter()
+                    .any(|motion| motion.is_carried && motion.has_seen_swap)
+            }),
+        ]
+    }
+}
