@@ -152,6 +152,11 @@ pub struct GatewayArgs {
     )]
     #[arg(value_parser = value::choice(&DEV_ACCOUNTS), add = Security)]
     pub dev_accounts: DevAccounts,
+    /// Time for which the gateway goes on serving after SIGTERM, until load balancers have dropped it [default: 5s as the first
+    /// process of a Kubernetes container, and otherwise 0s].
+    #[arg(long, env = "GATEWAY_STOP_DELAY", value_name = "TIME")]
+    #[arg(value_parser = value::time(Duration::ZERO..=MAX_STOP_DELAY))]
+    pub stop_delay: Option<Duration>,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS. Reloaded without a restart.
     #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
     pub tls_cert_file: Option<PathBuf>,
@@ -168,6 +173,21 @@ pub struct GatewayArgs {
     #[arg(long, env = "RUST_LOG", default_value = "info", value_name = "FILTER")]
     #[arg(value_parser = parse_filter)]
     pub log: String,
+}
+
+/// A Service sends connections to a pod for a moment after its SIGTERM. A `preStop` sleep would need Kubernetes 1.30.
+const POD_STOP_DELAY: Duration = Duration::from_secs(5);
+/// Load balancers take minutes at most to drop a target.
+const MAX_STOP_DELAY: Duration = Duration::from_hours(1);
+
+fn default_stop_delay(sources: &Sources) -> Duration {
+    // A gateway that was merely started inside a container is not what its Service sends to.
+    let is_pod = process::id() == 1 && sources.variable("KUBERNETES_SERVICE_HOST").is_some();
+    if is_pod {
+        POD_STOP_DELAY
+    } else {
+        Duration::ZERO
+    }
 }
 
 /// When the gateway signs for the development accounts.
@@ -227,8 +247,8 @@ pub struct Config {
     pub(crate) trust: Trust,
     pub(crate) log_format: LogFormat,
     pub(crate) log: String,
-    /// Whether this process is the main one of a Kubernetes container, and not merely started inside one.
-    pub(crate) is_pod: bool,
+    /// How long the gateway goes on serving after it was asked to stop.
+    pub(crate) stop_delay: Duration,
 }
 
 impl Config {
@@ -324,7 +344,9 @@ impl Service for GatewayArgs {
             trust: faults.check_transient("CA_FILE", trust)?,
             log_format: self.log_format,
             log: self.log,
-            is_pod: process::id() == 1 && sources.variable("KUBERNETES_SERVICE_HOST").is_some(),
+            stop_delay: self
+                .stop_delay
+                .unwrap_or_else(|| default_stop_delay(sources)),
         })
     }
 }

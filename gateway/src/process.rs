@@ -20,8 +20,6 @@ const MIN_THREADS: usize = 2;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest time in which a client reads nothing of its answer, as at a node.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
-/// A Service sends connections to a pod for a moment after its SIGTERM. A `preStop` sleep would need Kubernetes 1.30.
-const POD_STOP_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the gateway until it is stopped by a signal. `warnings` about its settings go to its log.
 pub fn run(config: Config, warnings: &[String]) -> ExitCode {
@@ -99,11 +97,12 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let stopped = async {
         requested.await;
-        if config.is_pod {
+        let delay = config.stop_delay;
+        if !delay.is_zero() {
             tracing::info!(
-                "serving for another {POD_STOP_DELAY:?}, until the Service has dropped this pod"
+                "serving for another {delay:?}, until load balancers have dropped this gateway"
             );
-            tokio::time::sleep(POD_STOP_DELAY).await;
+            tokio::time::sleep(delay).await;
         }
         stop.cancel();
     };

@@ -132,6 +132,14 @@ def without_settings(deployment):
     return deployment
 
 
+@pytest.mark.parametrize(("delay", "grace"), [(0, 15), (5, 15), (120, 130)])
+def test_a_gateway_is_not_killed_within_its_stop_delay(delay, grace):
+    templates = pod_templates(render({"gateway": {"stopDelaySeconds": delay}}))
+    assert environment(templates["gateway"])["GATEWAY_STOP_DELAY"] == f"{delay}s"
+    assert templates["gateway"]["spec"]["terminationGracePeriodSeconds"] == grace
+    assert templates["registry"]["spec"]["terminationGracePeriodSeconds"] == 15
+
+
 def test_uninstalling_keeps_the_claim():
     claim = by_name(render())["PersistentVolumeClaim", "registry-data"]
     assert claim["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}

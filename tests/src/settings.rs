@@ -132,6 +132,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         "ADDRESS_INDEX" | "SERVE_FOLLOWERS" => "true".to_owned(),
         "STATE_HISTORY" => "30m".to_owned(),
         "BACKUP_MAX_AGE" => "off".to_owned(),
+        "GATEWAY_STOP_DELAY" => "1s".to_owned(),
         "HTTPS_PROXY" | "OUTBOUND_PROXY" => "http://127.0.0.1:1".to_owned(),
         "NO_PROXY" | "REGISTRY_HOSTS" | "ZONE" => "example".to_owned(),
         "FULL_COPIES" | "NODE_CPUS" | "TARGET_NODES" => "2".to_owned(),

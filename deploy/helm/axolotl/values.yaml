@@ -107,6 +107,8 @@ registry:
 
 gateway:
   replicas: 2
+  # How long a deleted pod goes on serving. Raise it to the time that your load balancer takes to drop a target.
+  stopDelaySeconds: 5
   service:
     type: ClusterIP
     annotations: {}

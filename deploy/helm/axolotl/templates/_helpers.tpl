@@ -79,7 +79,7 @@ spec:
     - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
   {{- /* Service variables such as GATEWAY_PORT=tcp://… would be read as settings. */}}
   enableServiceLinks: false
-  terminationGracePeriodSeconds: 15
+  terminationGracePeriodSeconds: {{ if eq $component "gateway" }}{{ max 15 (add 10 (int $root.Values.gateway.stopDelaySeconds)) }}{{ else }}15{{ end }}
   securityContext:
     runAsNonRoot: true
     {{- if not $root.Values.assignedUserIds }}

@@ -35,6 +35,10 @@ spec:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
             - {name: REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "http" 9090) }}"}
             - {name: GATEWAY_DATA_DIR, value: /data}
+            {{- /* `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
+            {{- if hasKey .Values.gateway "stopDelaySeconds" }}
+            - {name: GATEWAY_STOP_DELAY, value: "{{ int .Values.gateway.stopDelaySeconds }}s"}
+            {{- end }}
             {{- if .Values.ipv6 }}
             - {name: BIND_ADDR, value: "::"}
             {{- end }}
