@@ -302,7 +302,11 @@ impl Command {
             Self::Prune(args) => tools::up::prune(&args),
             Self::Config(command) => tools::config::run(&command, &settings),
             Self::BuildImages(args) => tools::up::build_images(&args),
-            Self::Registry(args) => block_on(tools::registry::run(*args, sources)),
+            Self::Registry(args) => block_on(tools::registry::run(
+                *args,
+                sources,
+                tools::backup::archived_registry,
+            )),
             Self::Status(args) => block_on(tools::status::run(args, sources)),
             Self::Nodes(args) => block_on(tools::nodes::run(*args, sources)),
             Self::Logs(args) => block_on(tools::logs::run(args, sources)),

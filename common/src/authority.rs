@@ -15,7 +15,7 @@
 //! offline keys. Their appointment holds until the set of owners changes. It outlasts them once it
 //! is *anchored*, that is, named in the charter of a record.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -42,9 +42,9 @@ pub const MAX_GENERATION_STEP: u64 = 1_024;
 )]
 #[serde(tag = "decision", rename_all = "snake_case")]
 pub enum ApprovableDecision {
-    /// The record with this [hash](crate::EpochRecord::hash) may change the validators.
+    /// A record may take force, or any record that carries a motion.
     Record {
-        /// Hash of the record.
+        /// Hash of the record or of the motion: see [`approval_hash`](crate::EpochRecord::approval_hash).
         hash: Hash,
     },
     /// The key replaces the authorities of all lower generations.
@@ -509,28 +509,35 @@ impl GenesisAuthorities {
         signed: &SignedRecord,
         offered: &[Approval],
     ) -> Vec<Approval> {
-        let members = signed.record.members.iter().chain(validators.members());
+        let record = &signed.record;
+        let nodes_decision = ApprovableDecision::Record {
+            hash: record.hash(chain),
+        };
+        let peoples_decision = record.decision_of_people(chain);
+
+        let members = record.members.iter().chain(validators.members());
         let holders = self.offline_keys.iter().flat_map(|offline| &offline.keys);
-        let mut missing_signers: BTreeSet<_> = members
-            .map(|member| &member.public_key)
-            .chain(holders)
+        let owners = deciding_owners(validators, record)
+            .into_iter()
+            .flat_map(|ownership| &ownership.owners);
+        let people = holders.chain(owners.map(|owner| &owner.key));
+
+        let mut missing_decisions: BTreeMap<_, _> = members
+            .map(|member| (&member.public_key, &nodes_decision))
+            .chain(people.map(|key| (key, &peoples_decision)))
             .collect();
-        if let Some(ownership) = deciding_owners(validators, &signed.record) {
-            missing_signers.extend(ownership.owners.iter().map(|owner| &owner.key));
-        }
         for approval in &signed.approvals {
-            missing_signers.remove(&approval.key);
+            missing_decisions.remove(&approval.key);
         }
 
-        // A key leaves `missing_signers` even if its approval then fails to verify, so that a long
-        // list from a peer costs at most one signature check per possible signer.
-        let hash = signed.record.hash(chain);
-        offered
-            .iter()
-            .filter(|approval| missing_signers.remove(&approval.key))
-            .filter(|approval| approval.verify(chain, &ApprovableDecision::Record { hash }))
-            .copied()
-            .collect()
+        // A key leaves `missing_decisions` even if its approval then fails to verify, so that a
+        // long list from a peer costs at most one signature check per possible signer.
+        let is_new_and_valid = |approval: &&Approval| {
+            missing_decisions
+                .remove(&approval.key)
+                .is_some_and(|decision| approval.verify(chain, decision))
+        };
+        offered.iter().filter(is_new_and_valid).copied().collect()
     }
 
     /// Returns whether enough holders of offline keys have approved a decision, or `None` if the

@@ -189,6 +189,8 @@ pub mod domain {
     pub const HEARTBEAT: &[u8] = b"axolotl/heartbeat/1\0";
     /// Epoch records.
     pub const RECORD: &[u8] = b"axolotl/record/1\0";
+    /// The hash of a [motion](crate::owners::Motion).
+    pub const MOTION: &[u8] = b"axolotl/motion/1\0";
     /// The [short form](crate::short_form) of records and directives.
     pub const SHORT: &[u8] = b"axolotl/short/1\0";
     /// Requests of a node to the registry.

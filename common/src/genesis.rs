@@ -34,8 +34,8 @@ use crate::{
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
     origin::{MAX_ORIGIN, Origin},
-    owners::{FoundingOwner, OwnerFault, OwnersCharter, Ownership},
-    params::{AccountAddress, Wei},
+    owners::{FoundingOwner, GovernanceLink, OwnerFault, OwnersCharter, Ownership},
+    params::{AccountAddress, OldestRelease, Wei},
     quorum::QuorumRule,
 };
 
@@ -367,6 +367,10 @@ pub struct AxolotlGenesis {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub uses_compact_storage: bool,
+    /// The oldest release that may run the chain. Releases before 0.7 refuse a genesis with this
+    /// field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_release: Option<OldestRelease>,
     /// Largest contract that can be deployed, bytes; init code may be twice as long. By default
     /// 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -642,6 +646,8 @@ impl AxolotlGenesis {
 
         let mut ownership = FoundingOwner::ownership(&self.owners, &self.validators)?;
         ownership.charter = self.fault_model.map(OwnersCharter::from);
+        ownership.governance =
+            OldestRelease::has_motions(self.oldest_release).then_some(GovernanceLink::Renews);
         ownership.check_quorum(self.quorum_rule)?;
         Ok(Some(ownership))
     }

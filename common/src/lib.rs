@@ -64,7 +64,7 @@ pub use ids::{ChainId, ChainRef, Epoch, Hash, Height, NodeId, ProcessId, Round, 
 pub use mandate::LastObeyedAuthority;
 pub use membership::{EpochRecord, Member, SignedRecord, ValidatorSet};
 pub use origin::Origin;
-pub use params::{ChainParams, ParamsChange, ParamsSchedule};
+pub use params::{ChainParams, OldestRelease, ParamsChange, ParamsSchedule};
 pub use proof::FinalityProof;
 pub use quorum::QuorumRule;
 pub use timelines::{Timeline, TimelineAncestry};

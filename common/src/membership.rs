@@ -22,17 +22,17 @@ pub use self::{
     moved_seats::SeatChangeCounts,
 };
 use crate::{
-    authority::{Appointment, Approval, MAX_OFFLINE_KEYS},
+    authority::{Appointment, ApprovableDecision, Approval, MAX_OFFLINE_KEYS},
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     fault_model::FaultModel,
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
     mutant,
     owners::{
-        MAX_OWNERS, OwnedSeat, OwnersCharter, Ownership, SeatEntitlement, read_with_ownership,
-        write_with_ownership,
+        GovernanceId, GovernanceLink, MAX_OWNERS, Motion, OwnedSeat, OwnersCharter, Ownership,
+        SeatEntitlement, read_with_ownership, write_with_ownership,
     },
-    params::ParamsChange,
+    params::{OldestRelease, ParamsChange},
     quorum::QuorumRule,
     recovery::{DraftAcknowledgement, EpochHandover},
     short_form::{SignableMessage, SignatureForm, SignedMessageSubject},
@@ -70,7 +70,7 @@ pub struct Member {
 }
 
 /// The purpose of a record, which also determines how it takes effect.
-// Discriminants 7 and 8 are reserved: `owners::encoding` uses them to tag a record with owners.
+// Discriminants 7 to 9 are reserved: `owners::encoding` uses them to tag a record with owners.
 #[derive(
     Clone,
     Debug,
@@ -220,6 +220,46 @@ impl EpochRecord {
     /// Returns the owners' charter, if the record has one.
     pub fn charter(&self) -> Option<&OwnersCharter> {
         self.ownership.as_ref()?.charter.as_ref()
+    }
+
+    /// Returns the motion that the record carries, if it carries one.
+    pub fn motion(&self) -> Option<&Motion> {
+        match self.ownership.as_ref()?.governance.as_ref()? {
+            GovernanceLink::Amends(motion) if self.kind.is_planned() => Some(motion),
+            _ => None,
+        }
+    }
+
+    /// Returns the hash by which owners and holders of offline keys approve the record: that of its
+    /// motion, or else its own. Nodes always approve the record's own hash.
+    pub fn approval_hash(&self, chain: &ChainRef) -> Hash {
+        match self.motion() {
+            Some(motion) => motion.hash(chain, self),
+            None => self.hash(chain),
+        }
+    }
+
+    /// Returns what owners and holders of offline keys sign to approve the record.
+    pub fn decision_of_people(&self, chain: &ChainRef) -> ApprovableDecision {
+        ApprovableDecision::Record {
+            hash: self.approval_hash(chain),
+        }
+    }
+
+    /// Sets the link to the governance of `old`, for a record that succeeds it and carries no
+    /// motion. Does nothing on a chain without motions.
+    pub fn link_to_governance_of(&mut self, old: &ValidatorSet) {
+        if let Some(in_force) = old.governance()
+            && let Some(ownership) = &mut self.ownership
+        {
+            ownership.governance = Some(GovernanceLink::without_motion(&self.kind, in_force));
+        }
+    }
+
+    /// Returns whether the record raises the chain's oldest release to one with motions.
+    pub fn enables_motions(&self) -> bool {
+        let request = self.kind.params().and_then(ParamsChange::request);
+        OldestRelease::has_motions(request.and_then(|request| request.new_values.oldest_release))
     }
 
     /// Returns the length of the borsh encoding in bytes; see [`MAX_RECORD_BYTES`].
@@ -483,6 +523,12 @@ impl ValidatorSet {
     /// Returns the owners' charter, if they have one.
     pub fn charter(&self) -> Option<&OwnersCharter> {
         self.ownership()?.charter.as_ref()
+    }
+
+    /// Returns the governance of this epoch; `None` on a chain without motions.
+    pub fn governance(&self) -> Option<GovernanceId> {
+        let link = self.ownership()?.governance.as_ref()?;
+        Some(link.governance_after(self.epoch, self.record_hash))
     }
 
     /// Returns the fault model that validators enforce in a recovery of this epoch.

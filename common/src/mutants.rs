@@ -91,4 +91,16 @@ crate::mutants! {
     SignatureEndsEpoch,
     /// A signature in the short form is valid for any record with the same number.
     ShortFormWithoutDigest,
+    /// A record may carry a motion of an earlier governance.
+    MotionReplayed,
+    /// A motion stays valid after a forced recovery or a restart.
+    DataLossKeepsGovernance,
+    /// A motion stays valid after its withdrawal.
+    WithdrawalKeepsGovernance,
+    /// A block may carry a motion that has expired.
+    MotionNeverExpires,
+    /// The record of a motion may also vacate, swap or reorder other seats.
+    MotionMovesSeats,
+    /// The record of a motion may bar or unbar any key.
+    MotionBarsAnybody,
 }

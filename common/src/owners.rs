@@ -6,6 +6,7 @@
 //! - An owner's [`OwnerSeatShare`] is its name, its key and the number of its seats.
 //! - A *supermajority* is a group of owners that hold more than two thirds of the seats.
 //! - The [`OwnersCharter`] holds further rules that the owners may opt in to.
+//! - A [`Motion`] is a change whose approvals outlast swaps of validators.
 //!
 //! Every epoch record of a chain with owners lists them in full ([`Ownership`]), so a node that
 //! follows the records from the genesis knows the owners without any state. [`check_succession`]
@@ -15,6 +16,8 @@
 mod charter;
 mod encoding;
 mod founders;
+mod governance;
+mod motion;
 mod signatures;
 mod succession;
 #[cfg(test)]
@@ -26,10 +29,15 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub(crate) use self::encoding::{read_with_ownership, write_with_ownership};
+pub(crate) use self::{
+    charter::expected_owners_since,
+    encoding::{read_with_ownership, write_with_ownership},
+};
 pub use self::{
     charter::{MAX_BARRED, OwnersCharter, complete_charter},
     founders::{FoundingOwner, ParseFounderError},
+    governance::{GovernanceId, GovernanceLink, needs_motion},
+    motion::{MOTION_LIFETIME, Motion, check_motion_expiry, extend_barred_keys},
     signatures::{Endorsement, Revocation},
     succession::{OwnerFault, check_consent, check_succession, deciding_owners},
 };
@@ -162,7 +170,9 @@ pub struct OwnedSeat {
 }
 
 /// An owner and the number of its seats.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, BorshSerialize, ToSchema,
+)]
 #[schema(as = Share)]
 pub struct OwnerSeatShare {
     /// Name of the owner.
@@ -189,6 +199,10 @@ pub struct Ownership {
     // without a charter do not change.
     #[borsh(skip)]
     pub charter: Option<OwnersCharter>,
+    /// The record's relation to the governance; absent on a chain without motions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[borsh(skip)]
+    pub governance: Option<GovernanceLink>,
 }
 
 impl Ownership {
@@ -265,7 +279,7 @@ impl Ownership {
     }
 
     /// Returns the ownership for a next epoch with the same members, in which every occupied seat
-    /// is [`SeatEntitlement::Held`].
+    /// is [`SeatEntitlement::Held`]. The caller must still set the link to the governance.
     #[must_use]
     pub fn for_next_epoch(&self) -> Self {
         let mut next = self.clone();
@@ -280,7 +294,22 @@ impl Ownership {
     /// Returns the number of seats whose owners must approve a decision: more than two thirds,
     /// under either quorum rule.
     pub fn supermajority(&self) -> usize {
-        2 * self.seats.len() / 3 + 1
+        supermajority_of(self.seats.len())
+    }
+
+    /// Returns whether `verified_approvals`, which the caller has checked, are those of a
+    /// supermajority.
+    pub fn has_supermajority(&self, verified_approvals: &[Approval]) -> bool {
+        let has_approved = |owner: &&Owner| {
+            verified_approvals
+                .iter()
+                .any(|approval| approval.key == owner.key)
+        };
+        let approving_owners = self.owners.iter().filter(has_approved);
+        let approving_seats: usize = approving_owners
+            .map(|owner| self.seats_of(&owner.name))
+            .sum();
+        approving_seats >= self.supermajority()
     }
 
     /// Checks that the owners of a supermajority of the seats approve a decision. Only the first
@@ -361,6 +390,11 @@ impl Ownership {
         }
         Ok(())
     }
+}
+
+/// Returns the smallest number of seats that is more than two thirds of `seat_count`.
+pub const fn supermajority_of(seat_count: usize) -> usize {
+    2 * seat_count / 3 + 1
 }
 
 /// Returns the member that stands in for a seat which a record leaves vacant. `predecessor` is the

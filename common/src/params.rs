@@ -9,6 +9,7 @@
 mod administrators;
 mod check;
 mod encoding;
+mod release;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -23,18 +24,18 @@ use utoipa::ToSchema;
 pub use self::{
     administrators::{AdministratorChanges, MAX_ADMINISTRATORS},
     check::{GenesisOnlyParams, ParamsFault, ParamsWarning},
+    release::OldestRelease,
     schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
     values::{AccountAddress, MaxBaseFeeMultiple, ParseFeeMultipleError, Wei},
 };
 use crate::{
     genesis::{ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument},
     limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
-    short_form::SHORT_FORM_VERSION,
 };
 
 /// Newest version of parameter records that this release supports. Releases without parameter
 /// records announce 0.
-pub const PARAMS_VERSION: u32 = 4;
+pub const PARAMS_VERSION: u32 = OldestRelease::NEWEST.params_version();
 
 /// The values of all chain parameters that apply to one block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -72,6 +73,9 @@ pub struct ChainParams {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub authority_signs_short_form: bool,
+    /// The oldest release that may run the chain, once that is 0.7 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_release: Option<OldestRelease>,
 }
 
 impl Default for ChainParams {
@@ -90,6 +94,7 @@ impl Default for ChainParams {
             block_reward: Wei(0),
             requires_account_roles: false,
             authority_signs_short_form: false,
+            oldest_release: None,
         }
     }
 }
@@ -122,11 +127,12 @@ impl ChainParams {
             block_reward: axolotl.block_reward.unwrap_or_default(),
             requires_account_roles: axolotl.requires_account_roles,
             authority_signs_short_form: axolotl.authority_signs_short_form,
+            oldest_release: axolotl.oldest_release,
         }
     }
 
     /// Returns these parameters with an update applied. No update can switch permissions or short
-    /// signatures off.
+    /// signatures off, or lower the oldest release.
     #[must_use]
     pub fn updated(&self, new: &ParamsUpdate) -> Self {
         Self {
@@ -154,7 +160,16 @@ impl ChainParams {
                 || new.administrator_changes().is_some(),
             authority_signs_short_form: self.authority_signs_short_form
                 || new.enables_short_form_signing,
+            oldest_release: self.oldest_release.max(new.oldest_release),
         }
+    }
+
+    /// Returns the oldest release that these parameters allow. Short signatures need 0.6.
+    pub fn required_release(&self) -> Option<OldestRelease> {
+        let for_short_signatures = self
+            .authority_signs_short_form
+            .then_some(OldestRelease::V0_6);
+        self.oldest_release.max(for_short_signatures)
     }
 
     /// Clamps a base fee to the range between the floor and its highest allowed multiple.
@@ -168,8 +183,8 @@ impl ChainParams {
 
     /// Returns the lowest [`PARAMS_VERSION`] whose records can set these values.
     pub fn version(&self) -> u32 {
-        if self.authority_signs_short_form {
-            SHORT_FORM_VERSION
+        if let Some(release) = self.required_release() {
+            release.params_version()
         } else if self.max_base_fee_multiple.is_some() {
             2
         } else {
@@ -204,13 +219,18 @@ impl ChainParams {
         };
         let mut entries = full_update.entries();
 
-        // A `ParamsUpdate` can only turn these two settings on, and has no way to say "off". So
-        // they are formatted here.
+        // A `ParamsUpdate` can only turn these settings on, and has no way to say "off". So they
+        // are formatted here.
         let on_or_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
         entries.push((Param::Permissions, on_or_off(self.requires_account_roles)));
         entries.push((
             Param::ShortSignatures,
             on_or_off(self.authority_signs_short_form),
+        ));
+        let release = self.required_release().map(|release| release.to_string());
+        entries.push((
+            Param::OldestRelease,
+            release.unwrap_or_else(|| "none".to_owned()),
         ));
         entries
     }
@@ -263,6 +283,8 @@ pub enum Param {
     Permissions,
     /// See [`ChainParams::authority_signs_short_form`].
     ShortSignatures,
+    /// See [`ChainParams::oldest_release`].
+    OldestRelease,
 }
 
 /// New values for some parameters. An omitted parameter keeps its value.
@@ -329,9 +351,19 @@ pub struct ParamsUpdate {
     )]
     #[borsh(skip)]
     pub enables_short_form_signing: bool,
+    /// Raises the oldest release that may run the chain, permanently. The registry signs 0.6 as
+    /// `short_signatures`, the only record that release 0.6 reads and 0.5 does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[borsh(skip)]
+    pub oldest_release: Option<OldestRelease>,
 }
 
 impl ParamsUpdate {
+    /// Returns whether the update ends the rollback to an earlier release.
+    pub fn ends_rollback(&self) -> bool {
+        self.enables_short_form_signing || self.oldest_release.is_some()
+    }
+
     /// Returns whether the update decides who gets ether or who may transact. On a chain with
     /// offline keys, such an update always needs their approval.
     pub fn needs_approval(&self) -> bool {
@@ -391,6 +423,10 @@ impl ParamsUpdate {
             (
                 Param::ShortSignatures,
                 self.enables_short_form_signing.then(|| "on".to_owned()),
+            ),
+            (
+                Param::OldestRelease,
+                self.oldest_release.map(|release| release.to_string()),
             ),
         ];
         optional_entries

@@ -86,9 +86,7 @@ pub fn approvers(
             });
             ApprovableDecision::DataLoss { lost_epoch: epoch }
         }
-        _ => ApprovableDecision::Record {
-            hash: record.hash(chain),
-        },
+        _ => record.decision_of_people(chain),
     };
 
     let owners = deciding_owners(old, record).or(old.ownership());

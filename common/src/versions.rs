@@ -9,7 +9,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{forks::Fork, owners::Ownership, params::PARAMS_VERSION};
+use crate::{
+    forks::Fork,
+    owners::Ownership,
+    params::{OldestRelease, PARAMS_VERSION},
+};
 
 /// Oldest and newest version of the protocol between nodes that this program speaks.
 const PROTOCOL: (u32, u32) = (1, 1);
@@ -58,9 +62,17 @@ impl SupportedVersions {
         }
     }
 
-    /// Returns whether the program supports a chain with these owners and, if any, their charter.
+    /// Returns whether the program supports a chain with these owners, and with their charter and
+    /// motions if they have them.
     pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
-        self.supports_owners && (self.supports_owners_charter || ownership.charter.is_none())
+        self.supports_owners
+            && (self.supports_owners_charter || ownership.charter.is_none())
+            && (self.is_at_least(OldestRelease::V0_7) || ownership.governance.is_none())
+    }
+
+    /// Returns whether the program may run a chain with this oldest release.
+    pub const fn is_at_least(&self, release: OldestRelease) -> bool {
+        self.newest_params_version >= release.params_version()
     }
 
     /// Returns whether two programs have a version of the protocol in common.

@@ -122,3 +122,16 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="AxolotlGatewayWarning"}', value: 1}
+  - name: another member is silent
+    interval: 10s
+    input_series:
+      - {series: 'up{job="axolotl-node", instance="m1:8080"}', values: 1x120}
+      - {series: 'axolotl_registry_conditions{instance="m1:8080", alert="AxolotlMemberSilent", severity="warning"}', values: 1x120}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 14m
+        exp_samples: []
+      - expr: *fired
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="AxolotlMemberSilent"}', value: 1}

@@ -95,6 +95,14 @@ groups:
           summary: A proposal awaits this member's approval
           description: "Review it with axolotl owner changes"
           runbook: docs/member-monitoring.md#axolotlapprovalneeded
+      - alert: AxolotlMemberSilent
+        expr: >-
+          max by (severity) (axolotl_registry_conditions{alert="AxolotlMemberSilent", severity!="info"})
+        for: 900s
+        annotations:
+          summary: Another member is silent, and one more loss would leave the owners unable to decide
+          description: "axolotl status names the member"
+          runbook: docs/member-monitoring.md#axolotlmembersilent
       # Gateways have no conditions, but this metric, like nodes.
       - alert: AxolotlCertificateExpiresSoon
         expr: >-

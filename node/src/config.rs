@@ -6,6 +6,7 @@ mod follow;
 mod history;
 
 mod memory;
+pub(crate) mod registry_file;
 mod rpc;
 mod traces;
 
@@ -92,7 +93,8 @@ pub struct NodeArgs {
     #[arg(value_parser = value::ip(), add = Managed::PerNode)]
     bind_addr: IpAddr,
     /// Host name or address advertised to others; if unset, the listen address, or the host name if that is 0.0.0.0.
-    #[arg(long, env = "ADVERTISE_ADDR", value_parser = checks::host, add = Managed::PerNode)]
+    /// Behind NAT, add the public address after a comma: peers dial both, and the URLs of the node's APIs have the first.
+    #[arg(long, env = "ADVERTISE_ADDR", value_parser = checks::hosts, add = Managed::PerNode)]
     advertise_addr: Option<String>,
     /// Failure zone of this machine, such as `eu-west-1a`. The registry spreads validators across zones.
     #[arg(long, env = "ZONE", add = Managed::OnRequest)]
@@ -208,6 +210,8 @@ pub struct NodeArgs {
 pub struct RegistrySettings {
     /// Base URL without a trailing slash.
     pub url: String,
+    /// The settings file that has `url`, unless a flag or variable outranks it.
+    pub file_with_url: Option<PathBuf>,
     /// Whether to ask for addresses of admitted nodes.
     pub auto_discover: bool,
     /// File with the join token.
@@ -247,6 +251,8 @@ pub struct Config {
     pub rpc_tls: Option<ServerTls>,
     /// Host under which others reach the node.
     pub advertise_host: String,
+    /// Other hosts at which peers can dial this node, such as its public address behind NAT.
+    pub further_p2p_hosts: Vec<String>,
     /// Zone of the machine, if it is known.
     pub zone: Option<Zone>,
     /// The registry, if any.
@@ -409,6 +415,8 @@ impl Service for NodeArgs {
             && genesis_file.is_none();
         let default_label =
             || is_follower.then(|| FOLLOWER_LABEL.parse().expect("it is a valid label"));
+        let advertised_hosts = self.advertise_addr.unwrap_or_default();
+        let mut advertised_hosts = advertised_hosts.split_terminator(',').map(str::to_owned);
         Some(Config {
             serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
             follow: self.follow.settings(sources, faults),
@@ -429,16 +437,18 @@ impl Service for NodeArgs {
             rpc_limits: self.rpc.limits(),
             rpc_access: self.rpc.access(faults),
             rpc_tls: self.rpc.tls(faults),
-            advertise_host: self.advertise_addr.unwrap_or_else(|| {
+            advertise_host: advertised_hosts.next().unwrap_or_else(|| {
                 if bind.is_unspecified() {
                     host_name()
                 } else {
                     bind.to_string()
                 }
             }),
+            further_p2p_hosts: advertised_hosts.collect(),
             zone: self.zone,
             registry: self.registry_url.map(|url| RegistrySettings {
                 url,
+                file_with_url: registry_file::file_with_url(sources),
                 auto_discover: self.auto_discover,
                 join_token_file: self.join_token_file,
                 heartbeat_interval: self.heartbeat_interval,

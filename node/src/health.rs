@@ -8,7 +8,7 @@ use std::{sync::Arc, time::SystemTime};
 use axolotl_common::{
     PublicKey, ValidatorSet,
     health::node::NodeObservations,
-    owners::{OwnerName, check_consent, deciding_owners},
+    owners::{OwnerName, deciding_owners},
     proposal::{approvers, describe},
     registry_api::{
         ChainView, GovernanceProposalState, GovernanceProposalStatus, NO_LIVE_QUORUM,
@@ -156,9 +156,10 @@ fn open_proposal(
     let approved_by = approvers(&spec.chain, offline_keys, set, signed);
 
     // The approval of an owner without a seat has no weight.
-    let lacks_consent = check_consent(&spec.chain, set, signed).is_err();
-    let deciders = deciding_owners(set, &signed.record).filter(|_| lacks_consent);
+    let deciders = deciding_owners(set, &signed.record);
+    let lacks_consent = deciders.is_some_and(|owners| !owners.has_supermajority(&signed.approvals));
     let awaited = deciders
+        .filter(|_| lacks_consent)
         .into_iter()
         .flat_map(|ownership| ownership.shares())
         .filter(|share| share.seat_count > 0 && !approved_by.contains(&share.name.to_string()))
@@ -177,7 +178,7 @@ fn open_proposal(
     let proposal = GovernanceProposalStatus {
         epoch: signed.record.number,
         predecessor_epoch: set.epoch(),
-        record_hash: signed.record.hash(&spec.chain),
+        record_hash: signed.record.approval_hash(&spec.chain),
         change_description: describe(set, &signed.record),
         state,
         approved_by,

@@ -235,7 +235,10 @@ impl Node {
     }
 
     fn report(&self, change: &PendingRecordStatus) -> PendingRecordReport {
-        let hash = change.signed_record.record.hash(&self.chain.spec().chain);
+        let hash = change
+            .signed_record
+            .record
+            .approval_hash(&self.chain.spec().chain);
         let waits_for = change.objection_to_voting.as_ref();
         let waits_for = waits_for.map(|fault| Notice::new(fault.code(), fault));
         PendingRecordReport::new(

@@ -108,7 +108,7 @@ const MIN_FREE_BYTES: u64 = 1 << 20;
 pub(crate) fn disk_space(directory: &Path) -> Option<DiskSpace> {
     let disk = rustix::fs::statvfs(directory).ok()?;
     Some(DiskSpace {
-        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        free_bytes: usable_bytes(&disk),
         total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
     })
 }

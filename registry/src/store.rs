@@ -22,7 +22,7 @@ use std::{
 };
 
 use axolotl_common::{
-    Appointment, Epoch, PublicKey, SignedRecord,
+    Appointment, Epoch, PublicKey,
     recovery::{Ballot, SignedSealStatement},
     registry_api::{Event, EventKind},
     tokens::{Token, TokenId},
@@ -48,6 +48,7 @@ mod durability;
 mod embedded;
 mod error;
 mod migration;
+mod records;
 pub mod rotation;
 pub mod shared;
 pub mod transfer;
@@ -320,7 +321,10 @@ impl Store {
             genesis: self.genesis()?,
             foreign_genesis_hash: self.get_meta("foreign_genesis")?,
             epoch_records: self
-                .all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
+                .all(Table::Records, records::StoredRecord::number)?
+                .into_iter()
+                .map(|(number, stored)| (number, stored.into_record()))
+                .collect(),
             epoch_state: self.get_meta("epoch")?.unwrap_or_default(),
             validator_target: self.get_meta("target")?,
             highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),

@@ -36,7 +36,7 @@ fn args(what: &str, dir: &Path, data_dir: &str, port: u16) -> BackUpArgs {
 }
 
 async fn refused(dir: &Path, data_dir: &str, port: u16, expected: &str) {
-    let error = backup::restore(&args("restore", dir, data_dir, port)).await;
+    let error = backup::restore(&args("restore", dir, data_dir, port), None).await;
     let error = format!("{:#}", error.unwrap_err());
     assert!(error.contains(expected), "{expected}: {error}");
 }
@@ -82,7 +82,7 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
     );
 
     let restore = args("restore", dir, "new/data", NO_PORT);
-    backup::restore(&restore).await.unwrap();
+    backup::restore(&restore, None).await.unwrap();
     refused(dir, "new/data", NO_PORT, "store").await;
     assert_eq!(fs::read(dir.join("new/data/authority_key")).unwrap(), key);
     let starts = wait_for("the restored store", || async {
@@ -138,7 +138,7 @@ async fn the_admin_token_does_not_choose_the_password_of_the_authority_key() {
     registry.stop().await;
 
     let restore = args("restore", dir, "new", NO_PORT);
-    backup::restore(&restore).await.unwrap();
+    backup::restore(&restore, None).await.unwrap();
     let key = |data: &str| fs::read(dir.join(data).join("authority_key")).unwrap();
     assert_eq!(key("new"), key("data"));
 }
@@ -161,7 +161,7 @@ async fn a_stopped_registry_is_backed_up_from_its_directory() {
     let service = dir.join("service");
     fs::create_dir(&service).unwrap();
     let _ = chown(&service, Some(12_345), Some(12_345));
-    backup::restore(&args("restore", dir, "service/new/data", NO_PORT))
+    backup::restore(&args("restore", dir, "service/new/data", NO_PORT), None)
         .await
         .unwrap();
     assert!(service.join("new/data/authority_key").is_file());

@@ -13,6 +13,7 @@ mod history;
 pub(crate) mod inspect;
 mod known;
 mod packing;
+mod registry_part;
 mod repair;
 mod restartable;
 mod scrub;
@@ -59,13 +60,13 @@ use tokio::{
     time::sleep,
 };
 
-pub use self::stored::credentials_fault;
 use self::{
     inspect::{InspectArgs, VerifyArgs},
     session::{Disowned, Session},
     single::{Manifest, detached},
     stored::{AccessArgs, NEEDS_PASSWORD, lost_packs_advice, plain_directory, url_of},
 };
+pub use self::{registry_part::archived_registry, stored::credentials_fault};
 use crate::{
     local::SiteArgs,
     locate::{ChainArgs, Purpose, Target},

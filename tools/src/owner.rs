@@ -146,7 +146,7 @@ pub struct SubmitArgs {
 /// Arguments of `approve`.
 #[derive(Args, Clone, Debug)]
 pub struct ApproveArgs {
-    /// Hash of the record that you have reviewed. An epoch number would not do: the registry can sign two records with one.
+    /// Hash of the motion or record that you have reviewed. An epoch number would not do: the registry can sign two records with one.
     #[arg(value_name = "RECORD")]
     record: Hash,
     #[command(flatten)]

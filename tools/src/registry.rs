@@ -93,7 +93,7 @@ Each owner then runs `axolotl owner changes` and `axolotl owner approve`. `axolo
   axolotl registry backup registry.backup --password-file backup.pass
 Store the file and the password off this machine: together they reveal the authority key.")]
     Backup(BackUpArgs),
-    /// Restore the registry's data directory from a backup.
+    /// Restore the registry's data directory from its backup, or from the chain's archive.
     #[command(after_help = "Example:
   axolotl registry restore registry.backup --password-file backup.pass --data-dir NEW_DIRECTORY
 Nodes reject the restored registry until an operator runs `take-over`: see docs/disasters.md.")]
@@ -151,8 +151,12 @@ pub enum AlertsCommand {
 ///
 /// # Errors
 /// When the command line is wrong. Other failures are printed under the name `axolotl registry`.
-pub async fn run(command: RegistryCommand, sources: &Sources) -> anyhow::Result<ExitCode> {
-    match Box::pin(answer(command, sources)).await {
+pub async fn run(
+    command: RegistryCommand,
+    sources: &Sources,
+    open_archive: backup::OpenArchive,
+) -> anyhow::Result<ExitCode> {
+    match Box::pin(answer(command, sources, open_archive)).await {
         Ok(text) => output::print(&text).map(|()| ExitCode::SUCCESS),
         Err(error) if error.is::<Usage>() => Err(error),
         Err(error) => {
@@ -166,7 +170,11 @@ pub async fn run(command: RegistryCommand, sources: &Sources) -> anyhow::Result<
 }
 
 /// Returns what a command prints.
-async fn answer(command: RegistryCommand, sources: &Sources) -> anyhow::Result<String> {
+async fn answer(
+    command: RegistryCommand,
+    sources: &Sources,
+    open_archive: backup::OpenArchive,
+) -> anyhow::Result<String> {
     use RegistryCommand as Command;
     match command {
         Command::Alias(alias) => aliases::run(alias, sources).await,
@@ -189,7 +197,7 @@ async fn answer(command: RegistryCommand, sources: &Sources) -> anyhow::Result<S
                 !args.operator.names_local_chain(sources),
                 Usage("name the directory to restore into with --data-dir".to_owned())
             );
-            backup::restore(&args).await
+            backup::restore(&args, open_archive(&args, sources)?).await
         }
         Command::TakeOver(args) => take_over(&args, sources).await,
         Command::Store(command) => store::run(&command).await,

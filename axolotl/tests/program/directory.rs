@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_client::json_rpc::RpcError;
-use axolotl_storage::data_dir::COMPACT_FORMAT_VERSION;
+use axolotl_storage::data_dir::NEWEST_FORMAT_VERSION;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use serde_json::{Value, json};
 
@@ -86,11 +86,11 @@ async fn a_directory_of_a_newer_version_is_left_alone() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let version = solo.data.join("version");
-    fs::write(&version, format!("{}\n", COMPACT_FORMAT_VERSION + 1))?;
+    fs::write(&version, format!("{}\n", NEWEST_FORMAT_VERSION + 1))?;
     let before = fs::read(solo.data.join("incarnation"))?;
     let words = [
-        format!("has format version {}", COMPACT_FORMAT_VERSION + 1),
-        format!("supports up to {COMPACT_FORMAT_VERSION}"),
+        format!("has format version {}", NEWEST_FORMAT_VERSION + 1),
+        format!("supports up to {NEWEST_FORMAT_VERSION}"),
         "use a newer release".to_owned(),
     ];
     let words = words.each_ref().map(String::as_str);

@@ -107,28 +107,36 @@ fn in_system_bundle() -> Vec<CertificateDer<'static>> {
 
 fn system() -> Arc<RootCertStore> {
     static SYSTEM: OnceLock<Arc<RootCertStore>> = OnceLock::new();
-    let roots = SYSTEM.get_or_init(|| {
-        let mut roots = RootCertStore::empty();
-        let mut found = rustls_native_certs::load_native_certs();
-        // That library skips the certificates of a joined file that do not begin a line.
-        for certificate in in_system_bundle() {
-            if !found.certs.contains(&certificate) {
-                found.certs.push(certificate);
-            }
+    Arc::clone(SYSTEM.get_or_init(read_system))
+}
+
+fn read_system() -> Arc<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    let mut found = rustls_native_certs::load_native_certs();
+    // That library skips the certificates of a joined file that do not begin a line.
+    for certificate in in_system_bundle() {
+        if !found.certs.contains(&certificate) {
+            found.certs.push(certificate);
         }
-        // An image without an operating system has none. An error means that SSL_CERT_FILE is wrong, which must not widen trust.
-        let certificates = match found.certs.is_empty() && found.errors.is_empty() {
-            true => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
-            false => found.certs,
-        };
-        let (known, unusable) = roots.add_parsable_certificates(certificates);
-        tracing::debug!(known, unusable, errors = ?found.errors, "the system's CAs");
-        Arc::new(roots)
-    });
-    Arc::clone(roots)
+    }
+    // An image without an operating system has none. An error means that SSL_CERT_FILE is wrong, which must not widen trust.
+    let certificates = match found.certs.is_empty() && found.errors.is_empty() {
+        true => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+        false => found.certs,
+    };
+    let (known, unusable) = roots.add_parsable_certificates(certificates);
+    tracing::debug!(known, unusable, errors = ?found.errors, "the system's CAs");
+    Arc::new(roots)
 }
 
 impl Trust {
+    /// Returns trust in the CAs that `SSL_CERT_FILE` has now. [`Self::System`] keeps those that it read first. Returns `None` if
+    /// the variable names no regular file.
+    pub fn system_bundle_now() -> Option<Self> {
+        let is_file = SYSTEM_BUNDLE.get()?.is_file();
+        is_file.then(|| Self::Authorities(read_system()))
+    }
+
     /// Returns trust in the system's CAs, and in any that this one has certificates of.
     #[must_use]
     pub fn with_system(self) -> Self {

@@ -21,7 +21,7 @@ use crate::{
     limits::{DEFAULT_MAX_LOG_BYTES, default_gas_limit},
     membership::Member,
     owners::FoundingOwner,
-    params::{AccountAddress, Wei},
+    params::{AccountAddress, OldestRelease, Wei},
     text_hash::HashedPrefix,
 };
 
@@ -169,6 +169,18 @@ impl GenesisTemplate {
         self
     }
 
+    /// Requires this release for the chain, unless the template allows an older one.
+    #[must_use]
+    pub fn preferring_newest_release(mut self) -> Self {
+        let allows_release_0_5 = self.axolotl_fields.get("compactStorage") == Some(&false.into());
+        if !allows_release_0_5 {
+            self.axolotl_fields
+                .entry("oldestRelease")
+                .or_insert(json!(OldestRelease::NEWEST));
+        }
+        self
+    }
+
     /// Returns the `alloc` object, unless the accounts are in a file.
     pub fn alloc_mut(&mut self) -> Option<&mut Map<String, Value>> {
         self.ethereum_fields.get_mut("alloc")?.as_object_mut()
@@ -223,10 +235,16 @@ impl GenesisTemplate {
         fields.insert("authorityKey".to_owned(), json!(authority));
 
         // Parsing the object and serializing it again spells out the remaining defaults.
-        let axolotl = AxolotlGenesis::deserialize(Value::Object(fields)).map_err(|error| {
+        let mut axolotl = AxolotlGenesis::deserialize(Value::Object(fields)).map_err(|error| {
             let detail = error.to_string();
             field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
+
+        // Release 0.6 refuses a genesis with `oldestRelease`, even if that names 0.6.
+        if axolotl.oldest_release == Some(OldestRelease::V0_6) {
+            axolotl.oldest_release = None;
+            axolotl.uses_compact_storage = true;
+        }
 
         let mut document = self.ethereum_fields.clone();
         let gas_limit = default_gas_limit(&axolotl.timing);

@@ -10,11 +10,14 @@ mod fault;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 pub use self::fault::NodeFault;
 pub(super) use self::fault::{FOLLOWER_STALE, NODE_NOT_READY};
 use super::{DiskSpace, Unready};
 use crate::{
     Epoch, NodeId,
+    owners::{OwnerName, supermajority_of},
     registry_api::{
         ChainHalt, ChainView, HealthCondition, NodeSelfStatus, Notice, RegistryView, Role,
         ValidatorView,
@@ -95,6 +98,7 @@ impl NodeObservations {
         found.extend(registry_fault.map(|fault| fault.raise().quiet_if(is_cut_off)));
 
         found.extend(self.spare_condition());
+        found.extend(self.silent_members().map(|fault| fault.raise()));
         found.extend(self.upkeep().iter().map(NodeFault::raise));
         found
     }
@@ -227,6 +231,34 @@ impl NodeObservations {
             owner: owner.clone(),
         };
         is_missing.then(|| fault.raise().quiet_if(!self.is_own(first_seat)))
+    }
+
+    /// Returns the other owners that do not vote, if the rest could not bear the loss of one more.
+    fn silent_members(&self) -> Option<NodeFault> {
+        let seats = &self.view.validators;
+        let mut seats_by_owner: BTreeMap<&OwnerName, Vec<&ValidatorView>> = BTreeMap::new();
+        for seat in seats {
+            seats_by_owner
+                .entry(seat.owner.as_ref()?)
+                .or_default()
+                .push(seat);
+        }
+
+        let (silent, present): (Vec<_>, Vec<_>) = seats_by_owner
+            .into_iter()
+            .partition(|(_, seats)| seats.iter().all(|seat| seat.voting == Some(false)));
+
+        // The silence of this node's own owner has a condition of its own.
+        let is_own = |(owner, _): &(&OwnerName, _)| Some(*owner) == self.view.owner.as_ref();
+        if silent.is_empty() || silent.iter().any(is_own) {
+            return None;
+        }
+
+        let present_seats = present.iter().map(|(_, seats)| seats.len());
+        let seats_after_next_loss = present_seats.clone().sum::<usize>() - present_seats.max()?;
+        let owners = silent.into_iter().map(|(owner, _)| owner.clone()).collect();
+        (seats_after_next_loss < supermajority_of(seats.len()))
+            .then_some(NodeFault::MemberSilent { owners })
     }
 
     /// Returns the full disks of the owner's nodes. Such a node exits, so it cannot say so itself.

@@ -3,10 +3,10 @@
 
 use super::{EpochRecord, SignedRecord, ValidatorSet, check_members};
 use crate::{
-    authority::{ApprovableDecision, GenesisAuthorities},
+    authority::GenesisAuthorities,
     genesis::GenesisDocument,
     ids::{ChainRef, Epoch},
-    owners::{Ownership, check_consent, check_succession},
+    owners::{Ownership, check_consent, check_succession, expected_owners_since},
     recovery::{ValidatorSets, with_set_added},
 };
 
@@ -74,13 +74,14 @@ pub fn follow_owners<'a>(
         .skip_while(|signed| signed.record.number <= from.epoch());
     let mut last_epoch = from.epoch();
     let mut last_owners = from.ownership();
+    let mut last_governance_epoch = from
+        .governance()
+        .map_or(from.epoch(), |governance| governance.epoch);
     let mut proven_owners = Vec::new();
 
     for signed in later_changes {
         let record = &signed.record;
-        let decision = ApprovableDecision::Record {
-            hash: record.hash(chain),
-        };
+        let decision = record.decision_of_people(chain);
         let is_approved = || match last_owners {
             Some(owners) => owners
                 .check_approvals(chain, &decision, &signed.approvals)
@@ -93,6 +94,7 @@ pub fn follow_owners<'a>(
 
         let is_valid_successor = record.number > last_epoch
             && !signed.is_padded()
+            && is_motion_current(record, last_owners, last_governance_epoch)
             && authorities.signer(chain, last_owners, signed).is_some()
             && is_approved();
         if !is_valid_successor {
@@ -103,8 +105,31 @@ pub fn follow_owners<'a>(
         };
 
         last_epoch = record.number;
+        last_governance_epoch = record.number;
         last_owners = Some(new_owners);
         proven_owners.push(new_owners);
     }
     proven_owners
+}
+
+/// Returns whether a record's motion, if it has one, may follow the `owners` of a governance that
+/// started in `governance_epoch`. Records that are left out may have started later governances.
+fn is_motion_current(
+    record: &EpochRecord,
+    owners: Option<&Ownership>,
+    governance_epoch: Epoch,
+) -> bool {
+    let Some(motion) = record.motion() else {
+        return true;
+    };
+
+    // The approvals of a motion cover neither the record's number nor its charter's epoch. The
+    // authority could otherwise repeat an old motion, or revive an appointment of former owners.
+    let is_in_order = (governance_epoch..record.number).contains(&motion.amends.epoch);
+    let has_own_epoch_in_charter = record.ownership.as_deref().is_some_and(|new| {
+        new.charter.as_ref().is_none_or(|charter| {
+            charter.last_share_change_epoch == expected_owners_since(owners, new, record.number)
+        })
+    });
+    is_in_order && has_own_epoch_in_charter && owners.is_some_and(|owners| motion.is_for(owners))
 }

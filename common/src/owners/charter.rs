@@ -77,7 +77,11 @@ pub(super) fn owner_controlled_terms(ownership: &Ownership) -> Option<(FaultMode
 
 /// Returns what [`OwnersCharter::last_share_change_epoch`] must be in the record of `epoch`: the previous value if
 /// the shares are unchanged, and otherwise `epoch` itself.
-fn expected_owners_since(old: Option<&Ownership>, new: &Ownership, epoch: Epoch) -> Epoch {
+pub(crate) fn expected_owners_since(
+    old: Option<&Ownership>,
+    new: &Ownership,
+    epoch: Epoch,
+) -> Epoch {
     if let Some(old) = old
         && old.shares() == new.shares()
         && let Some(old_charter) = &old.charter

@@ -16,6 +16,9 @@ use super::Ownership;
 const OWNERSHIP_TAG: u8 = 7;
 /// The tag before an ownership that is followed by its charter. It is reserved in the same enums.
 const OWNERSHIP_WITH_CHARTER_TAG: u8 = 8;
+/// The tag before an ownership that is followed by an optional charter and its link to the
+/// governance. It is reserved in the same enums.
+const OWNERSHIP_WITH_GOVERNANCE_TAG: u8 = 9;
 
 /// Writes an enum, preceded by the ownership if there is one.
 pub(crate) fn write_with_ownership(
@@ -24,9 +27,14 @@ pub(crate) fn write_with_ownership(
     writer: &mut impl Write,
 ) -> io::Result<()> {
     if let Some(ownership) = ownership {
-        match &ownership.charter {
-            None => (OWNERSHIP_TAG, ownership).serialize(writer)?,
-            Some(charter) => (OWNERSHIP_WITH_CHARTER_TAG, ownership, charter).serialize(writer)?,
+        match (&ownership.charter, &ownership.governance) {
+            (None, None) => (OWNERSHIP_TAG, ownership).serialize(writer)?,
+            (Some(charter), None) => {
+                (OWNERSHIP_WITH_CHARTER_TAG, ownership, charter).serialize(writer)?;
+            }
+            (charter, Some(link)) => {
+                (OWNERSHIP_WITH_GOVERNANCE_TAG, ownership, charter, link).serialize(writer)?;
+            }
         }
     }
     variant.serialize(writer)
@@ -44,6 +52,12 @@ pub(crate) fn read_with_ownership<T: BorshDeserialize>(
         OWNERSHIP_WITH_CHARTER_TAG => {
             let mut ownership = Ownership::deserialize_reader(reader)?;
             ownership.charter = Some(BorshDeserialize::deserialize_reader(reader)?);
+            Ok((Some(ownership), T::deserialize_reader(reader)?))
+        }
+        OWNERSHIP_WITH_GOVERNANCE_TAG => {
+            let mut ownership = Ownership::deserialize_reader(reader)?;
+            ownership.charter = BorshDeserialize::deserialize_reader(reader)?;
+            ownership.governance = Some(BorshDeserialize::deserialize_reader(reader)?);
             Ok((Some(ownership), T::deserialize_reader(reader)?))
         }
         // Any other byte is the enum's own tag, so it is put back in front of the remaining input.

@@ -47,6 +47,7 @@ impl FoundingOwner {
             owners,
             seats,
             charter: None,
+            governance: None,
         };
         ownership.check(members)?;
 

@@ -10,7 +10,8 @@
 //! | restart | yes | always |
 //!
 //! In every kind of record, a node gains a seat only with the endorsement of the seat's owner, and
-//! revocations can only be added.
+//! revocations can only be added. On a chain with [motions](super::Motion), the supermajority
+//! approves the motion of a planned record, and not the record itself.
 
 use serde::Serialize;
 
@@ -18,10 +19,10 @@ use super::{
     Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
     SeatEntitlement,
     charter::{check_charter, owner_controlled_terms},
+    governance::check_governance,
     placeholder,
 };
 use crate::{
-    authority::ApprovableDecision,
     ids::{ChainRef, NodeId},
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
     mutant,
@@ -102,6 +103,20 @@ pub enum OwnerFault {
         "the byzantine fault model needs the byzantine quorum rule, and this chain's is majority; use the crash model"
     )]
     MajorityQuorum,
+    /// The record's link to the governance does not follow from the preceding epoch.
+    #[error(
+        "the record lacks its motion, or names a governance that is not in force: the motion was carried, withdrawn or voided"
+    )]
+    Governance,
+    /// The record of a motion changes a seat that the motion does not name.
+    #[error("the record moves or vacates a seat that its motion does not name")]
+    MotionSeats,
+    /// The barred keys in the record of a motion do not follow from that motion.
+    #[error("the record bars other keys than its motion does")]
+    MotionBars,
+    /// The block is too late for the motion.
+    #[error("the motion has expired")]
+    MotionExpired,
     /// Too few owners approve.
     #[error(
         "the owners of {required_seats} seats must approve, and those of {approving_seats} have"
@@ -147,6 +162,7 @@ pub fn check_succession(
 
     check_revocations(chain, old.ownership(), new)?;
     check_charter(old.ownership(), new, record)?;
+    check_governance(old, new, record)?;
     new.check_quorum(old.rule())?;
     check_seats(chain, old, new, record)
 }
@@ -334,12 +350,8 @@ pub fn check_consent(
 ) -> Result<(), OwnerFault> {
     match deciding_owners(old, &signed.record) {
         Some(owners) if !mutant!(OwnersNotAsked) => {
-            let hash = signed.record.hash(chain);
-            owners.check_approvals(
-                chain,
-                &ApprovableDecision::Record { hash },
-                &signed.approvals,
-            )
+            let decision = signed.record.decision_of_people(chain);
+            owners.check_approvals(chain, &decision, &signed.approvals)
         }
         _ => Ok(()),
     }

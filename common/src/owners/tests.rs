@@ -1,4 +1,5 @@
 mod charter;
+mod motions;
 
 use super::*;
 use crate::{

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
-use super::{ChainParams, MAX_ADMINISTRATORS, Param, ParamsUpdate};
+use super::{ChainParams, MAX_ADMINISTRATORS, OldestRelease, Param, ParamsUpdate};
 use crate::{
     genesis::{ConsensusTiming, GenesisDocument},
     ids::Height,
@@ -98,6 +98,12 @@ pub enum ParamsFault {
     /// The switch to short signatures names a height, although it always applies at once.
     #[error("short signatures apply at once; leave out the height")]
     ShortSignaturesLater,
+    /// The rise of the oldest release names a height, although it always applies at once.
+    #[error("oldest-release applies at once; leave out the height")]
+    OldestReleaseLater,
+    /// The oldest release would not rise.
+    #[error("oldest-release is {0} already, and can only rise")]
+    OldestReleaseNotHigher(OldestRelease),
     /// The record grants the administrator role to nobody, or names the zero address.
     #[error("permissions need an administrator other than the zero address")]
     NoAdministrator,
@@ -240,6 +246,15 @@ impl GenesisOnlyParams {
         update: &ParamsUpdate,
     ) -> Result<(), ParamsFault> {
         self.check_ranges(update)?;
+
+        // No release before 0.7 can read a record with this parameter, so 0.6 is its lowest value.
+        let oldest_release = before.oldest_release.unwrap_or(OldestRelease::V0_6);
+        if update
+            .oldest_release
+            .is_some_and(|new| new <= oldest_release)
+        {
+            return Err(ParamsFault::OldestReleaseNotHigher(oldest_release));
+        }
 
         if let Some(administrators) = update.administrator_changes() {
             // Without `administrators`, the change comes from `permissions_administrator`. That

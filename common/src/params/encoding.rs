@@ -7,7 +7,7 @@ use std::io;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{AdministratorChanges, ParamsChange, ParamsRequest};
+use super::{AdministratorChanges, OldestRelease, ParamsChange, ParamsRequest};
 
 /// The wire format. Borsh skips the fields that were added to a request after version 1, so each
 /// later version has a variant that appends them to the request.
@@ -27,6 +27,14 @@ enum EncodedParamsChange {
         Option<u64>,
         Option<AdministratorChanges>,
     ),
+    /// Version 5: appends the same fields, `short_signatures` and `oldest_release`.
+    SetWithOldestRelease(
+        Box<ParamsRequest>,
+        Option<u64>,
+        Option<AdministratorChanges>,
+        bool,
+        OldestRelease,
+    ),
 }
 
 impl EncodedParamsChange {
@@ -34,8 +42,11 @@ impl EncodedParamsChange {
     fn of_request(request: Box<ParamsRequest>) -> Self {
         let multiple = request.new_values.max_base_fee_multiple;
         let administrators = request.new_values.administrator_changes.clone();
+        let short_signatures = request.new_values.enables_short_form_signing;
 
-        if request.new_values.enables_short_form_signing {
+        if let Some(release) = request.new_values.oldest_release {
+            Self::SetWithOldestRelease(request, multiple, administrators, short_signatures, release)
+        } else if short_signatures {
             Self::SetWithShortSignatures(request, multiple, administrators)
         } else if let Some(administrators) = administrators {
             Self::SetWithAdministrators(request, multiple, administrators)
@@ -79,6 +90,19 @@ impl BorshDeserialize for ParamsChange {
                 request.new_values.max_base_fee_multiple = multiple;
                 request.new_values.administrator_changes = administrators;
                 request.new_values.enables_short_form_signing = true;
+                Self::Set(request)
+            }
+            EncodedParamsChange::SetWithOldestRelease(
+                mut request,
+                multiple,
+                administrators,
+                short_signatures,
+                release,
+            ) => {
+                request.new_values.max_base_fee_multiple = multiple;
+                request.new_values.administrator_changes = administrators;
+                request.new_values.enables_short_form_signing = short_signatures;
+                request.new_values.oldest_release = Some(release);
                 Self::Set(request)
             }
         })

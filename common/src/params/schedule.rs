@@ -51,7 +51,12 @@ impl ParamsChange {
 
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
     pub fn version(&self) -> u32 {
-        match self.request().map(|request| &request.new_values) {
+        let new_values = self.request().map(|request| &request.new_values);
+        if let Some(release) = new_values.and_then(|values| values.oldest_release) {
+            return release.params_version();
+        }
+
+        match new_values {
             Some(values) if values.enables_short_form_signing => SHORT_FORM_VERSION,
             Some(values) if values.administrator_changes.is_some() => 3,
             Some(values) if values.max_base_fee_multiple.is_some() => 2,
@@ -195,6 +200,10 @@ impl ParamsSchedule {
                 // whole message or its short form.
                 if names_height && request.new_values.enables_short_form_signing {
                     return Err(ParamsFault::ShortSignaturesLater);
+                }
+                // An older release already stops at the record, so a later height would mislead.
+                if names_height && request.new_values.oldest_release.is_some() {
+                    return Err(ParamsFault::OldestReleaseLater);
                 }
             }
             ParamsChange::Cancel | ParamsChange::Revoke => {

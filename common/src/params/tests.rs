@@ -333,3 +333,41 @@ fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
         Err(ParamsFault::ShortSignaturesLater)
     );
 }
+
+#[test]
+fn the_oldest_release_needs_record_version_5_only_rises_and_cannot_be_scheduled() {
+    let raise = set(json!({ "oldest_release": "0.7" }), None);
+    let bytes = borsh::to_vec(&raise).unwrap();
+    assert_eq!(bytes, [&[7][..], &[0; 14], &[7]].concat());
+    assert_eq!(borsh::from_slice::<ParamsChange>(&bytes).unwrap(), raise);
+    assert_eq!(raise.version(), 5);
+
+    let raised = carry(&ParamsSchedule::default(), &raise, 5).unwrap();
+    let params = raised.at(Height(6));
+    assert_eq!(params.required_release(), Some(OldestRelease::V0_7));
+    assert!(!params.authority_signs_short_form);
+
+    for release in ["0.6", "0.7"] {
+        let change = set(json!({ "oldest_release": release }), None);
+        assert_eq!(
+            carry(&raised, &change, 6),
+            Err(ParamsFault::OldestReleaseNotHigher(OldestRelease::V0_7))
+        );
+    }
+
+    let later = set(json!({ "oldest_release": "0.7" }), Some(50));
+    assert_eq!(
+        carry(&ParamsSchedule::default(), &later, 5),
+        Err(ParamsFault::OldestReleaseLater)
+    );
+}
+
+#[test]
+fn short_signatures_require_release_0_6_and_enable_no_motions() {
+    let change = set(json!({ "short_signatures": true }), None);
+    let params = carry(&ParamsSchedule::default(), &change, 5)
+        .unwrap()
+        .newest();
+    assert_eq!(params.required_release(), Some(OldestRelease::V0_6));
+    assert!(!OldestRelease::has_motions(params.required_release()));
+}

@@ -33,7 +33,7 @@ pub struct SeatReport {
 pub struct PendingRecordReport {
     /// The epoch that the record begins.
     pub epoch: Epoch,
-    /// Hash of the record, to which approvals refer.
+    /// The hash to which approvals refer: that of the record's motion, or else of the record.
     #[serde(rename = "record")]
     pub record_hash: Hash,
     /// Nodes that gain a seat.

@@ -76,7 +76,8 @@ pub struct GovernanceProposalStatus {
     /// effect.
     #[serde(rename = "succeeds")]
     pub predecessor_epoch: Epoch,
-    /// Hash of the proposal's record, to which approvals refer.
+    /// The hash to which approvals refer: that of the proposal's motion, which outlasts swaps of
+    /// validators, or on a chain without motions that of its record.
     #[serde(rename = "record")]
     pub record_hash: Hash,
     /// What the proposal changes, for people.
@@ -112,7 +113,7 @@ impl fmt::Display for GovernanceProposalStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ProposalReport)]
 pub struct GovernanceProposalReport {
-    /// Hash of the proposal's record.
+    /// Hash of the proposal's motion, or else of its record.
     #[serde(rename = "record")]
     pub record_hash: Hash,
     /// The approvals of the record that the node holds.
@@ -135,6 +136,9 @@ pub struct PastEpochChange {
     /// Hash of the record.
     #[serde(rename = "record")]
     pub record_hash: Hash,
+    /// Hash of the motion that the record carried, by which the owners approved it.
+    #[serde(rename = "motion", default, skip_serializing_if = "Option::is_none")]
+    pub motion_hash: Option<Hash>,
     /// What the record changed, for people.
     #[serde(rename = "change", deserialize_with = "crate::text::read")]
     pub change_description: String,

@@ -17,6 +17,7 @@ use axolotl_common::{
     Epoch, FinalityProof, Hash, Height, SignedRecord,
     certificate::CertificateError,
     membership::{PlannedRecordFault, check_planned},
+    owners::check_motion_expiry,
     recovery::{
         AdoptedBlockExecution, AdoptedBlockFault, ChainView, DraftSignatureChecks,
         ExecutedAdoptedBlock, RecordRejection, RecordValidationError, validate_record,
@@ -196,12 +197,12 @@ impl EpochTransitionVerifier {
         if let Some(signed) = block.record()
             && signed.record.kind.is_planned()
         {
-            check_planned(&spec.chain, &spec.authorities, validators, height, &signed).map_err(
-                |why| EpochTransitionFault::Planned {
+            check_planned(&spec.chain, &spec.authorities, validators, height, &signed)
+                .and_then(|()| Ok(check_motion_expiry(&signed.record, block.header.timestamp)?))
+                .map_err(|why| EpochTransitionFault::Planned {
                     height,
                     why: Box::new(why),
-                },
-            )?;
+                })?;
         }
 
         self.tip = parent_tip.after_block(spec, &block, hash, &raw.proof);

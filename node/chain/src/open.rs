@@ -290,7 +290,7 @@ fn open_with_store(
         cores: Cores::available(),
         block_cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
         params_cache: Mutex::default(),
-        no_compact_storage_record_hash: Mutex::default(),
+        oldest_release_cache: Mutex::default(),
         served_checkpoints: Mutex::default(),
         oldest_block_lock: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),

@@ -69,9 +69,8 @@ pub(super) struct SharedChainState {
     pub(super) block_cache: Mutex<BlockCache>,
     /// A block hash, and the parameters in that block's state. Every transaction needs them.
     pub(super) params_cache: Mutex<Option<(B256, ParamsSchedule)>>,
-    /// Hash of the epoch record under which the compact formats were last found to be forbidden.
-    /// Only another record can allow them, so the state need not be read again until then.
-    pub(super) no_compact_storage_record_hash: Mutex<Option<axolotl_common::Hash>>,
+    /// The oldest release that may run the chain, as last read from its parameters.
+    pub(super) oldest_release_cache: Mutex<Option<crate::format::OldestReleaseOfEpoch>>,
     /// The checkpoints that other nodes are copying by state sync.
     pub(super) served_checkpoints: Mutex<ServedCheckpoints>,
     /// Held while the lowest height with a block changes: by state sync, backfill or pruning.

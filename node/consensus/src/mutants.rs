@@ -174,4 +174,8 @@ axolotl_common::mutants! {
     /// The node votes for a record signed in the short form, although the chain has not adopted
     /// that form.
     ShortFormUnadopted,
+    /// The node votes for a motion that has expired by its own clock.
+    ExpiredMotionPrevoted,
+    /// The node forgets the approvals of a motion when another record takes force.
+    MotionApprovalsDropped,
 }

@@ -13,14 +13,18 @@
 //!
 //! A *proposal* in this module is a record that changes owners, parameters or forks, not a block
 //! proposal. A later proposal *supersedes* an earlier one.
+//!
+//! A motion is *displaced* if another record takes force and leaves it valid. Its last record is
+//! kept, so that owners can go on approving it, and the next record of the motion inherits the
+//! approvals. The registry's copy may lack the latest of them.
 
 use std::sync::Arc;
 
 use axolotl_common::{
-    Appointment, Approval, ChainRef, Epoch, Fork, ForkSchedule, GenesisAuthorities, Height,
-    ParamsSchedule, SignedRecord, ValidatorSet,
+    Appointment, Approval, ChainRef, Epoch, EpochRecord, Fork, ForkSchedule, GenesisAuthorities,
+    Height, ParamsSchedule, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedRecordFault, RecordKind, check_pending_record},
-    owners::check_succession,
+    owners::{check_motion_expiry, check_succession},
     params::GenesisOnlyParams,
     proposal::ProposedChange,
     sim_assert,
@@ -42,6 +46,8 @@ pub(crate) struct RecordCheckContext<'a> {
     pub(crate) validators: &'a ValidatorSet,
     /// The height of the next block.
     pub(crate) next_height: Height,
+    /// The timestamp of the head. No later block has a lower one.
+    pub(crate) head_timestamp: u64,
     /// The fork that the chain follows and any that it has scheduled, as of the head.
     pub(crate) forks: ForkSchedule,
     /// The newest fork that the genesis names.
@@ -152,6 +158,8 @@ fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedR
 pub(crate) struct PendingRecords {
     /// Sorted by record number, in ascending order.
     records: Vec<PendingRecord>,
+    /// The last record of a displaced motion, until a later proposal is pending.
+    displaced_motion: Option<Arc<SignedRecord>>,
 }
 
 impl PendingRecords {
@@ -163,6 +171,11 @@ impl PendingRecords {
     /// Returns the pending record with the highest number.
     pub(crate) fn newest(&self) -> Option<&SignedRecord> {
         self.records.last().map(|pending| &*pending.signed_record)
+    }
+
+    /// Returns the last record of a motion that waits for a new record.
+    pub(crate) fn displaced_motion(&self) -> Option<&Arc<SignedRecord>> {
+        self.displaced_motion.as_ref()
     }
 
     /// Returns when this node first received the record, if it is pending.
@@ -226,6 +239,11 @@ impl PendingRecords {
             return Ok(PendingRecordInsertion::InForce);
         }
 
+        // A peer that is an epoch behind may have just received an approval of the motion. Keep it,
+        // although the peer's record is refused.
+        let has_same_motion = |other: &SignedRecord| context.has_same_motion(signed, other);
+        self.add_approvals(context, has_same_motion, &signed.approvals);
+
         context
             .check_block_may_carry(signed)
             .map_err(PlannedRecordRefusal::Invalid)?;
@@ -240,6 +258,9 @@ impl PendingRecords {
             ..signed.clone()
         });
         context.merge_approvals(&mut verified_copy, &signed.approvals);
+        if let Some(earlier) = self.find_mut(has_same_motion) {
+            context.merge_approvals(&mut verified_copy, &earlier.approvals);
+        }
         let new_record = PendingRecord {
             signed_record: verified_copy,
             received_at: now,
@@ -257,7 +278,22 @@ impl PendingRecords {
         self.records.push(new_record);
         self.records
             .sort_by_key(|pending| pending.signed_record.record.number);
+        if ProposedChange::of(context.validators, &signed.record).is_some() {
+            self.displaced_motion = None;
+        }
         Ok(PendingRecordInsertion::Inserted)
+    }
+
+    /// Returns the first record that `is_target` selects: a pending one, or the displaced motion's.
+    fn find_mut(
+        &mut self,
+        is_target: impl Fn(&SignedRecord) -> bool,
+    ) -> Option<&mut Arc<SignedRecord>> {
+        self.records
+            .iter_mut()
+            .map(|pending| &mut pending.signed_record)
+            .chain(&mut self.displaced_motion)
+            .find(|signed| is_target(signed))
     }
 
     /// Evicts a record if the limit of pending records is reached, or refuses the new record.
@@ -301,21 +337,17 @@ impl PendingRecords {
         Ok(())
     }
 
-    /// Adds approvals to the first pending record that `is_target` selects. Returns that record if
-    /// it gained any.
+    /// Adds approvals to the first record that `is_target` selects. Returns that record if it gained
+    /// any.
     pub(crate) fn add_approvals(
         &mut self,
         context: &RecordCheckContext<'_>,
         is_target: impl Fn(&SignedRecord) -> bool,
         approvals: &[Approval],
     ) -> Option<Arc<SignedRecord>> {
-        let target = self
-            .records
-            .iter_mut()
-            .find(|pending| is_target(&pending.signed_record))?;
-
-        let gained_approvals = context.merge_approvals(&mut target.signed_record, approvals);
-        gained_approvals.then(|| Arc::clone(&target.signed_record))
+        let target = self.find_mut(is_target)?;
+        let gained_approvals = context.merge_approvals(target, approvals);
+        gained_approvals.then(|| Arc::clone(target))
     }
 
     /// Drops the records that no block above the new head may carry, for example because they have
@@ -331,6 +363,14 @@ impl PendingRecords {
                 return true;
             };
 
+            let is_displaced = matches!(fault, PlannedRecordFault::WrongPredecessor { .. });
+            if is_displaced
+                && pending.signed_record.record.motion().is_some()
+                && !mutant!(MotionApprovalsDropped)
+            {
+                self.displaced_motion = Some(Arc::clone(&pending.signed_record));
+            }
+
             let epoch = pending.signed_record.record.number;
             let reason = if epoch == context.validators.epoch() {
                 RecordDropReason::InForce
@@ -341,6 +381,8 @@ impl PendingRecords {
             false
         });
 
+        self.displaced_motion
+            .take_if(|signed| !context.is_motion_open(&signed.record));
         dropped
     }
 }
@@ -350,6 +392,23 @@ impl RecordCheckContext<'_> {
         self.authorities
             .signer(self.chain, self.validators.ownership(), signed)
             .is_some()
+    }
+
+    fn has_same_motion(&self, one: &SignedRecord, other: &SignedRecord) -> bool {
+        one.record.motion().is_some()
+            && one.record.approval_hash(self.chain) == other.record.approval_hash(self.chain)
+    }
+
+    /// Returns whether a new record could still carry the motion of `record`.
+    fn is_motion_open(&self, record: &EpochRecord) -> bool {
+        let Some(motion) = record.motion() else {
+            return false;
+        };
+
+        // The record also expires at any activation height that its change names.
+        let has_expired = motion.has_expired_at(self.head_timestamp)
+            || record.expiry_height <= Some(self.next_height);
+        Some(motion.amends) == self.validators.governance() && !has_expired
     }
 
     /// Adds the valid approvals that the record lacks, and returns whether there were any. Only old
@@ -375,6 +434,7 @@ impl RecordCheckContext<'_> {
             self.next_height,
             signed,
         )?;
+        check_motion_expiry(&signed.record, self.head_timestamp)?;
 
         // Also try to apply a change of forks or parameters. If an invalid change stayed pending, a
         // proposer could choose it over the records that a block may carry.

@@ -36,6 +36,9 @@
 //! There a vacant seat or that of a revoked node can be reassigned like a silent validator's, and a
 //! record that adds a revocation or anchors an appointment is not needless.
 //!
+//! A leader may give its block an old timestamp, so a validator also refuses a motion that has
+//! expired by its own clock.
+//!
 //! A change that has waited for approvals or for the delay may have been planned long ago. It gets
 //! no vote until the new validator set has a live quorum.
 //!
@@ -52,7 +55,7 @@ use axolotl_common::{
     ParamsChange, PublicKey, SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
     membership::{RecordKind, SeatChangeCounts, leaves_room_for_recovery},
-    owners::{OwnerFault, SeatEntitlement, check_consent, deciding_owners},
+    owners::{OwnerFault, SeatEntitlement, check_consent, check_motion_expiry, deciding_owners},
     params::{GenesisOnlyParams, ParamsFault},
     registry_api::NO_LIVE_QUORUM,
     short_form::SignatureForm,
@@ -111,6 +114,17 @@ pub enum SeatChangeObjection {
     /// earlier release could not verify the block, and would stop at it.
     #[error("it is signed in the short form, which the chain has not adopted")]
     ShortFormNotAdopted,
+    /// The record gives the first owners motions, although older releases may still run the chain.
+    #[error("it enables motions, which need oldest-release=0.7")]
+    MotionsNotAllowed,
+    /// The record's motion has expired by this node's clock.
+    #[error("its motion has expired")]
+    MotionExpired,
+    /// Another record took force first. The motion and its approvals are still valid.
+    #[error(
+        "the validators have changed, so the registry must put the motion into a new record; its approvals stay valid"
+    )]
+    AwaitsNewRecord,
     /// The record activates a fork that this release does not support.
     #[error("it activates {fork}, and this release supports forks up to {newest_supported_fork}")]
     UnknownFork {
@@ -168,6 +182,9 @@ impl SeatChangeObjection {
             Self::Padded => "padded",
             Self::AuthorityReplaced { .. } => "authority_replaced",
             Self::ShortFormNotAdopted => "short_form",
+            Self::MotionsNotAllowed => "motions_not_allowed",
+            Self::MotionExpired => "motion_expired",
+            Self::AwaitsNewRecord => "awaits_new_record",
             Self::UnknownFork { .. } => "unknown_fork",
             Self::SeatNotAccepted(_) => "seat_not_accepted",
             Self::NotApprovedByOwners(_) => "owners_not_approved",
@@ -198,6 +215,10 @@ pub(crate) struct SeatChangeContext<'a> {
     pub(crate) admins_forbid_replacement: bool,
     /// See [`PeerLivenessView::authority_signs_short_form`].
     pub(crate) authority_signs_short_form: bool,
+    /// See [`PeerLivenessView::allows_motions`].
+    pub(crate) allows_motions: bool,
+    /// The time of this node's wall clock, in seconds since 1970.
+    pub(crate) wall_clock_s: u64,
 }
 
 impl SeatChangeContext<'_> {
@@ -216,8 +237,10 @@ impl SeatChangeContext<'_> {
 
         self.check_authority(signed)?;
         self.check_fork_is_supported(signed)?;
+        self.check_motions(signed)?;
 
-        // This is what every approval of the record signs.
+        // This is what nodes sign to approve the record. Holders of offline keys sign the same,
+        // because they have no say in a record with a motion.
         let decision = ApprovableDecision::Record {
             hash: signed.record.hash(self.chain),
         };
@@ -295,6 +318,26 @@ impl SeatChangeContext<'_> {
             return Err(SeatChangeObjection::ShortFormNotAdopted);
         }
 
+        Ok(())
+    }
+
+    /// Checks that the record enables motions only where every release can read them, and that its
+    /// own motion has not expired.
+    fn check_motions(&self, signed: &SignedRecord) -> Result<(), SeatChangeObjection> {
+        let record = &signed.record;
+        let has_governance = record
+            .ownership
+            .as_ref()
+            .is_some_and(|ownership| ownership.governance.is_some());
+        if self.names_first_owners(signed) && has_governance && !self.allows_motions {
+            return Err(SeatChangeObjection::MotionsNotAllowed);
+        }
+
+        if check_motion_expiry(record, self.wall_clock_s).is_err()
+            && !mutant!(ExpiredMotionPrevoted)
+        {
+            return Err(SeatChangeObjection::MotionExpired);
+        }
         Ok(())
     }
 

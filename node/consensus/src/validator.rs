@@ -158,7 +158,7 @@ impl Validator {
         // Only inputs for the agent carry `node_view`, which has the state of the peers. Save what
         // is needed to judge a change of the validators later, when a block is built or checked.
         let node_view = &input.node_view;
-        self.peer_liveness = PeerLivenessView::from(node_view);
+        self.peer_liveness = PeerLivenessView::new(node_view, now);
         let connected_peers = node_view.connected_peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected_peers);
 
@@ -265,6 +265,8 @@ impl Validator {
             },
             admins_forbid_replacement: self.peer_liveness.admins_forbid_replacement,
             authority_signs_short_form: self.peer_liveness.authority_signs_short_form,
+            allows_motions: self.peer_liveness.allows_motions,
+            wall_clock_s: self.peer_liveness.wall_clock_s(now),
         };
         seat_view.judge(signed, now.saturating_sub(received_at))
     }
@@ -333,7 +335,7 @@ impl Validator {
     }
 
     /// Returns all pending records, each with the reason why this node would not vote for it now,
-    /// if there is one.
+    /// if there is one. A motion that waits for a new record comes first.
     pub fn pending_changes(
         &self,
         now: Now,
@@ -344,11 +346,13 @@ impl Validator {
                 .err();
             (Arc::clone(&pending.signed_record), objection)
         };
-        self.pending_records
-            .all()
-            .iter()
-            .map(with_objection)
-            .collect()
+        let displaced = self.pending_records.displaced_motion().map(|signed| {
+            let objection = SeatChangeObjection::AwaitsNewRecord;
+            (Arc::clone(signed), Some(objection))
+        });
+
+        let pending = self.pending_records.all().iter().map(with_objection);
+        displaced.into_iter().chain(pending).collect()
     }
 
     /// Returns the time at which the validator next needs a [`AgentEvent::Wake`].

@@ -19,6 +19,7 @@ mod formats;
 mod liars;
 mod lost_votes;
 mod members;
+mod motions;
 mod owners;
 mod pacing;
 mod quorum_loss;

@@ -47,8 +47,8 @@ pub use execution::{
     Governance, InvalidBlock, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, Replay, RequestFault,
     Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError, SkipReason,
     StateOverride, StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits, TraceMemory,
-    TxSource, Unlimited, build_block, call, check_request, complete_block, create_access_list,
-    estimate_gas, execute_block, precompiles, simulate, trace_call, unsigned,
+    TxSource, Unlimited, build_block, call, complete_block, create_access_list, estimate_gas,
+    execute_block, precompiles, simulate, trace_call, unsigned,
 };
 pub use forks::{UnknownFork, fork_schedule};
 pub use genesis::{ChainSpec, FieldFault, GenesisError};

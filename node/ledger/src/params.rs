@@ -6,18 +6,20 @@
 //! ```text
 //! slots 1 to 4 of FORKS_ADDRESS, the parameters in force:
 //!     gas limit | block bytes | transaction bytes | code bytes
-//!     base fee floor | minimum interval | interval of empty blocks | 1 for permissions + 2 for short signatures
+//!     base fee floor | minimum interval | interval of empty blocks | switches
 //!     fee recipient (three parts) | highest multiple of the base fee floor, or 0
 //!     block reward
 //! slots 5 to 8: the next parameters, in the same form
 //! slot 9:       their first height, or 0
+//!
+//! switches: 1 for permissions + 2 for short signatures + 256 times the number of the oldest release (7 for 0.7)
 //! ```
 
 use std::num::NonZeroU64;
 
 use alloy_primitives::{Address, U256};
 use axolotl_common::{
-    ChainParams, Height, ParamsSchedule,
+    ChainParams, Height, OldestRelease, ParamsSchedule,
     limits::RLP_HEAD_BYTES,
     membership::MAX_RECORD_BYTES,
     params::{AccountAddress, ScheduledParams, Wei},
@@ -33,11 +35,14 @@ use crate::{
 const IN_FORCE_SLOT: u64 = 1;
 const NEXT_SLOT: u64 = 5;
 const HEIGHT_SLOT: u64 = 9;
+/// Position of the oldest release among the switches, in bits.
+const RELEASE_SHIFT: u32 = 8;
 
 fn to_words(params: &ChainParams) -> [U256; 4] {
     let recipient = params.fee_recipient.unwrap_or(AccountAddress::ZERO);
     let [low, middle, high, _] = U256::from_be_slice(&recipient.0).into_limbs();
     let multiple = params.max_base_fee_multiple.map_or(0, NonZeroU64::get);
+    let release = params.oldest_release.map_or(0, |release| release as u64);
     [
         U256::from_limbs([
             params.gas_limit,
@@ -50,7 +55,8 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
             params.min_block_interval_ms,
             params.empty_block_interval_ms,
             u64::from(params.requires_account_roles)
-                | u64::from(params.authority_signs_short_form) << 1,
+                | u64::from(params.authority_signs_short_form) << 1
+                | release << RELEASE_SHIFT,
         ]),
         U256::from_limbs([low, middle, high, multiple]),
         U256::from(params.block_reward.0),
@@ -85,6 +91,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         block_reward: Wei(reward.saturating_to()),
         requires_account_roles: switches & 1 != 0,
         authority_signs_short_form: switches & 2 != 0,
+        oldest_release: OldestRelease::from_repr((switches >> RELEASE_SHIFT) as u8),
     }
 }
 

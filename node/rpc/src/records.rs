@@ -1,6 +1,8 @@
 //! Epoch records, for those who approve or audit them.
 
-use axolotl_chain::EpochChange;
+use std::sync::Arc;
+
+use axolotl_chain::{Chain, EpochChange};
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::MAX_RECORD_BYTES,
@@ -71,6 +73,7 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
         last_height_before_epoch: height,
         timestamp,
         record_hash: record.hash(chain),
+        motion_hash: record.motion().map(|_| record.approval_hash(chain)),
         change_description: describe(&old, record),
         approved_by,
         signed_record: signed,
@@ -84,40 +87,60 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     let mut status = node.full_status();
     let waiting = node.waiting_records();
     let head = chain.head();
-    let last = chain
-        .epochs()
-        .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
-        .map_err(RpcError::internal)?;
-    let predecessor = last.map_or_else(
-        || spec.genesis.first_epoch_record(),
-        |last| last.signed_record.record,
-    );
-    let (in_force, params) = (
-        predecessor.hash(&spec.chain),
-        chain
-            .params()
-            .map_err(RpcError::internal)?
-            .as_of(head.height().next()),
-    );
+    let params = chain
+        .params()
+        .map_err(RpcError::internal)?
+        .as_of(head.height().next());
+
+    let mut reviews = Vec::new();
+    for signed in waiting {
+        let Some(predecessor_record) = predecessor_of(chain, &signed.record)? else {
+            continue;
+        };
+        reviews.push(OfflineRecordReviewData {
+            chain_id: spec.chain.id.0,
+            genesis_hash: spec.chain.genesis_hash,
+            signed_record: SignedRecord::clone(&signed),
+            predecessor_record,
+            params_before_record: params,
+            quorum_rule: head.validators.rule(),
+            timing: spec.genesis.axolotl().timing.clone(),
+            offline_keys: spec.authorities.offline_keys.clone(),
+        });
+    }
+
     // A change that has ended since the status was taken is left out.
     status.pending_records.retain_mut(|change| {
-        let signed = waiting.iter().find(|signed| {
-            signed.record.predecessor_hash == in_force
-                && signed.record.hash(&spec.chain) == change.record_hash
-        });
-        change.offline_review_data = signed.map(|signed| {
-            Box::new(OfflineRecordReviewData {
-                chain_id: spec.chain.id.0,
-                genesis_hash: spec.chain.genesis_hash,
-                signed_record: SignedRecord::clone(signed),
-                predecessor_record: predecessor.clone(),
-                params_before_record: params,
-                quorum_rule: head.validators.rule(),
-                timing: spec.genesis.axolotl().timing.clone(),
-                offline_keys: spec.authorities.offline_keys.clone(),
-            })
-        });
+        let is_of_change = |review: &&OfflineRecordReviewData| {
+            review.signed_record.record.approval_hash(&spec.chain) == change.record_hash
+        };
+        change.offline_review_data = reviews.iter().find(is_of_change).cloned().map(Box::new);
         change.offline_review_data.is_some()
     });
     rpc.json(&status)
+}
+
+/// Returns the record that `record` succeeds, unless `record` can no longer take effect. A motion
+/// can, even if it succeeds an earlier epoch of the governance in force.
+fn predecessor_of(chain: &Chain, record: &EpochRecord) -> Result<Option<EpochRecord>, RpcError> {
+    let in_force = Arc::clone(&chain.head().validators);
+    let is_motion_open = record
+        .motion()
+        .is_some_and(|motion| Some(motion.amends) == in_force.governance());
+    if record.predecessor_hash != in_force.record_hash() && !is_motion_open {
+        return Ok(None);
+    }
+
+    let sets = chain.validator_sets();
+    let is_predecessor = |set: &&ValidatorSet| set.record_hash() == record.predecessor_hash;
+    let Some(epoch) = sets.values().rfind(is_predecessor).map(ValidatorSet::epoch) else {
+        return Ok(None);
+    };
+    let Some(epoch_before) = epoch.0.checked_sub(1) else {
+        return Ok(Some(chain.spec().genesis.first_epoch_record()));
+    };
+
+    let change = chain.epochs().successor(Epoch(epoch_before));
+    let change = change.map_err(RpcError::internal)?;
+    Ok(change.map(|change| change.signed_record.record))
 }

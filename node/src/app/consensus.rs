@@ -211,7 +211,7 @@ fn network_config(listeners: &Listeners, storage: &Storage) -> NetworkConfig {
         key: storage.data.key().clone(),
         chain: spec.chain,
         listen: listeners.p2p,
-        advertise: vec![listeners.multiaddr.clone()],
+        advertise: listeners.multiaddrs.clone(),
         // Gossip cannot change its bound while it runs; consensus applies the limit of each height.
         max_block_bytes: axolotl_ledger::params::bytes(spec.block_bytes_ceiling()),
         book: Some(storage.data.peers_path()),

@@ -35,8 +35,8 @@ pub(super) struct Listeners {
     pub(super) readiness: watch::Sender<Readiness>,
     /// Where the network is to listen.
     pub(super) p2p: SocketAddr,
-    /// That address as it is advertised.
-    pub(super) multiaddr: String,
+    /// The addresses under which it is advertised.
+    pub(super) multiaddrs: Vec<String>,
     pub(super) registry: Option<RegistryLink>,
     pub(super) follower: Option<Arc<Follower>>,
     pub(super) tasks: Tasks,
@@ -70,7 +70,9 @@ impl Listeners {
         let p2p = reservation
             .as_ref()
             .map_or(Ok(config.p2p), TcpSocket::local_addr)?;
-        let (host, http_address) = (&config.advertise_host, http.local_addr()?);
+        let host = &config.advertise_host;
+        let http_address = http.local_addr()?;
+        let p2p_hosts = [host].into_iter().chain(&config.further_p2p_hosts);
         tracing::info!(address = %http_address, "HTTP server is listening");
         let scheme = config.rpc_tls.as_ref().map_or("http", |_| "https");
         let authority = |port: u16| {
@@ -86,13 +88,13 @@ impl Listeners {
             process: ProcessId::generate(),
             http_url: format!("http://{}", authority(http_address.port())),
             rpc_url: format!("{scheme}://{}", authority(rpc.local_addr()?.port())),
-            address: multiaddr(host, p2p.port()),
+            p2p_addresses: p2p_hosts.map(|host| multiaddr(host, p2p.port())).collect(),
         };
         let running = watch::Sender::new(None);
         let mut listeners = Self {
             readiness: watch::Sender::new(Readiness::Starting(Unready::JustStarted)),
             p2p,
-            multiaddr: identity.address.clone(),
+            multiaddrs: identity.p2p_addresses.clone(),
             registry: config
                 .registry
                 .as_ref()
@@ -142,6 +144,17 @@ impl Listeners {
         };
         if let Some(tokens) = config.read_token.clone() {
             let following = shutdown.clone().run_until_cancelled_owned(tokens.follow());
+            self.tasks.spawn(async {
+                following.await;
+                Ok(())
+            });
+        }
+        if let Some(following) = self
+            .registry
+            .as_ref()
+            .and_then(RegistryLink::follow_settings)
+        {
+            let following = shutdown.clone().run_until_cancelled_owned(following);
             self.tasks.spawn(async {
                 following.await;
                 Ok(())

@@ -29,6 +29,9 @@ pub(super) fn registry_url(list: &str) -> anyhow::Result<String> {
     Ok(urls.to_string())
 }
 
+/// Peers keep eight addresses of a node, and need room for those at which they have reached it.
+const MAX_ADVERTISED_HOSTS: usize = 4;
+
 pub(super) fn host(host: &str) -> anyhow::Result<String> {
     let has_port = host.contains(':') && host.parse::<IpAddr>().is_err();
     ensure!(
@@ -36,6 +39,20 @@ pub(super) fn host(host: &str) -> anyhow::Result<String> {
         "expected a host name or an address, without a port (PORT sets that)"
     );
     Ok(host.to_owned())
+}
+
+/// One host, or several that are separated by commas.
+pub(super) fn hosts(list: &str) -> anyhow::Result<String> {
+    let hosts: Vec<String> = list
+        .split(',')
+        .map(str::trim)
+        .map(host)
+        .collect::<Result<_, _>>()?;
+    ensure!(
+        hosts.len() <= MAX_ADVERTISED_HOSTS && !hosts.contains(&String::new()),
+        "expected 1 to {MAX_ADVERTISED_HOSTS} host names or addresses, separated by commas"
+    );
+    Ok(hosts.join(","))
 }
 
 pub(super) fn peer_id(id: &str) -> anyhow::Result<PublicKey> {

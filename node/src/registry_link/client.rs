@@ -31,7 +31,7 @@ use axolotl_storage::genesis_file::GenesisSummary;
 use axum::body::Bytes;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, header};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use zeroize::Zeroizing;
 
 /// A call, connecting included, must be answered in this time.
@@ -196,7 +196,8 @@ impl<'a> Call<'a> {
 
 struct Inner {
     http: reqwest::Client,
-    urls: RegistryUrls,
+    /// The registry that calls go to. It changes with the node's settings file.
+    urls: watch::Sender<RegistryUrls>,
     key: KeyPair,
     join_token_file: Option<PathBuf>,
     /// Counter of the last signed call. Held while a signed call is under way, because the
@@ -248,6 +249,7 @@ fn trust_in(token_file: &Path) -> Option<Trust> {
 impl RegistryClient {
     /// A client of the registry at `urls`, a value of `REGISTRY_URL`. The token is read from its
     /// file at each registration, and at each handshake for the CA that it names: it may be written after the node has started.
+    /// Without a token, each handshake reads `SSL_CERT_FILE`, since another registry has another CA.
     ///
     /// # Errors
     /// When an entry is not an HTTP URL.
@@ -256,9 +258,12 @@ impl RegistryClient {
         key: KeyPair,
         join_token_file: Option<PathBuf>,
     ) -> Result<Self, ClientError> {
-        let urls = urls.parse()?;
+        let urls = watch::Sender::new(urls.parse()?);
         let file = join_token_file.clone();
-        let trust = Trust::System.reloaded_by(move || trust_in(file.as_deref()?));
+        let trust = Trust::System.reloaded_by(move || match &file {
+            Some(file) => trust_in(file),
+            None => Trust::system_bundle_now(),
+        });
         let http = trusting(trust)
             .connect_timeout(CALL_TIMEOUT)
             .no_proxy()
@@ -282,8 +287,26 @@ impl RegistryClient {
     }
 
     /// Returns the URLs of the registry.
-    pub fn urls(&self) -> &RegistryUrls {
-        &self.0.urls
+    pub fn urls(&self) -> RegistryUrls {
+        self.0.urls.borrow().clone()
+    }
+
+    /// Sends all further calls to another registry.
+    pub(super) fn switch_to(&self, urls: RegistryUrls) {
+        self.0.urls.send_replace(urls);
+    }
+
+    /// Resolves once calls go to another replica than `url`, or to another registry.
+    pub(super) async fn switched_from(&self, url: &str) {
+        let mut registries = self.0.urls.subscribe();
+        loop {
+            let urls = registries.borrow_and_update().clone();
+            tokio::select! {
+                () = urls.switched_from(url) => return,
+                // Cannot fail: `self` holds the sender.
+                _ = registries.changed() => {}
+            }
+        }
     }
 
     /// Builds a request to one replica. Each attempt has its own signature: an earlier one may have been counted.
@@ -310,13 +333,14 @@ impl RegistryClient {
     }
 
     /// Sends a call that the registry counts. Returns the replica's URL and the response, once its head has arrived.
-    async fn send_counted(&self, call: Call<'_>) -> Result<(&str, Response), CallError> {
+    async fn send_counted(&self, call: Call<'_>) -> Result<(String, Response), CallError> {
         let mut counter = self.0.counter.lock().await;
+        let urls = self.urls();
         let request = |url: &str| self.request(url, &call, &mut counter);
-        let sent = self.0.urls.send(call.retry, CALL_TIMEOUT, request).await;
+        let sent = urls.send(call.retry, CALL_TIMEOUT, request).await;
         drop(counter);
         let (url, response) = sent?;
-        Ok((url, refused(response).await?))
+        Ok((url.to_owned(), refused(response).await?))
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
@@ -328,7 +352,7 @@ impl RegistryClient {
     pub(super) async fn open(&self, path: &str) -> Result<Response, CallError> {
         let call = Call::get(path);
         let request = |url: &str| self.request(url, &call, &mut 0);
-        let (_, response) = self.0.urls.send(call.retry, CALL_TIMEOUT, request).await?;
+        let (_, response) = self.urls().send(call.retry, CALL_TIMEOUT, request).await?;
         refused(response).await
     }
 
@@ -342,8 +366,7 @@ impl RegistryClient {
         let call = Call::get(&path);
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self
-            .0
-            .urls
+            .urls()
             .send(call.retry, READER_TIMEOUT, request)
             .await?;
         body(
@@ -504,7 +527,7 @@ impl RegistryClient {
     }
 
     /// Opens the control stream, for directives with numbers above `after`. Returns the replica's URL too.
-    pub(super) async fn open_control(&self, after: u64) -> Result<(&str, Response), CallError> {
+    pub(super) async fn open_control(&self, after: u64) -> Result<(String, Response), CallError> {
         let path = control_path(after);
         self.send_counted(Call::get(&path)).await
     }

@@ -249,7 +249,7 @@ async fn read_stream(
         let next = tokio::select! {
             biased;
             next = tokio::time::timeout(STREAM_SILENCE, lines.next()) => next,
-            () = client.urls().switched_from(url) => return Ok(Ended::Switched),
+            () = client.switched_from(&url) => return Ok(Ended::Switched),
             () = context.authority.comes_to_obey(appointment), if unobeyed.is_some() => return Ok(Ended::Switched),
         };
         let line = match next {

@@ -20,6 +20,7 @@
 //! | [`peers`] | the signed list of admitted nodes |
 //! | [`outlook`] | the registry's view of this node's owner, for that owner |
 //! | [`readers`] | stored history, which the registry relays |
+//! | [`relocation`] | a change of `REGISTRY_URL` while the node runs |
 
 pub mod authority;
 pub mod client;
@@ -35,6 +36,7 @@ pub(crate) mod peers;
 pub mod presence;
 mod readers;
 pub(crate) mod registration;
+pub(crate) mod relocation;
 pub(crate) mod reports;
 
 pub use authority::ObeyedAuthority;

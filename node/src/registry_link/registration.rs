@@ -32,7 +32,7 @@ pub(crate) struct Identity {
     pub(crate) process: ProcessId,
     pub(crate) http_url: String,
     pub(crate) rpc_url: String,
-    pub(crate) address: String,
+    pub(crate) p2p_addresses: Vec<String>,
 }
 
 /// The registry, as the configuration names it.
@@ -68,6 +68,15 @@ impl RegistryLink {
         })
     }
 
+    /// Returns the task that follows changes of the registry's URL, if a file decides it.
+    pub(crate) fn follow_settings(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let path = self.settings.file_with_url.clone()?;
+        Some(super::relocation::follow_settings(
+            path,
+            self.client.clone(),
+        ))
+    }
+
     pub(super) fn request(
         &self,
         node_id: Option<NodeId>,
@@ -81,7 +90,7 @@ impl RegistryLink {
             incarnation: self.me.incarnation,
             process_id: self.me.process,
             genesis_hash: genesis.map(GenesisDocument::hash),
-            p2p_addresses: vec![self.me.address.clone()],
+            p2p_addresses: self.me.p2p_addresses.clone(),
             http_url: self.me.http_url.clone(),
             rpc_url: self.me.rpc_url.clone(),
             software_version: env!("CARGO_PKG_VERSION").to_owned(),

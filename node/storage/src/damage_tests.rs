@@ -22,7 +22,7 @@ use axolotl_ledger::{
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
-    data_dir::note_compact,
+    data_dir::note_oldest_release,
     state_store::{
         Past, Pending, Reverse, ScrubCursor, StateHistory, StateStore, StoreError, tests as state,
     },
@@ -73,7 +73,7 @@ fn fill(dir: &Path) -> u64 {
     .unwrap();
     for height in 1..=HEIGHTS {
         if height > HEIGHTS / 2 {
-            note_compact(dir).unwrap();
+            note_oldest_release(dir, axolotl_common::OldestRelease::V0_6).unwrap();
             blocks.begin_compressing();
         }
         let vote = [height as u8; 90];

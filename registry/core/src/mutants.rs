@@ -156,4 +156,8 @@ axolotl_common::mutants! {
     HandStartedLoopIgnored,
     /// The registry learns of a full disk only from heartbeats.
     FullDiskExitIgnored,
+    /// A displaced proposal gets a new motion, for which the approvals so far do not hold.
+    MotionRewritten,
+    /// Every swap and revocation comes before the new record of a displaced motion.
+    SwapsStarveMotion,
 }

@@ -5,7 +5,8 @@ mod system;
 mod transfers;
 
 use axolotl_common::{
-    ChainId, ChainRef, Epoch, EpochRecord, Hash, KeyPair,
+    ChainId, ChainRef, Epoch, EpochRecord, Hash, KeyPair, ParamsChange, SignedRecord,
+    membership::RecordKind,
     recovery::{RegistryStart, StartId},
 };
 use axolotl_registry_core::{
@@ -48,6 +49,46 @@ fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StoredRegistryStar
     let start = store.load().unwrap().next_start(id, at_ms);
     store.write(&StoreWrite::Start(start.clone())).unwrap();
     start
+}
+
+#[test]
+fn release_0_6_can_read_the_records_until_the_oldest_release_has_risen() {
+    let chain = ChainRef {
+        id: ChainId(7),
+        genesis_hash: Hash([7; 32]),
+    };
+    let raise = serde_json::json!({ "values": { "oldest_release": "0.7" } });
+    let record = EpochRecord {
+        number: Epoch(1),
+        kind: RecordKind::Params(ParamsChange::Set(serde_json::from_value(raise).unwrap())),
+        ..EpochRecord::genesis(&chain, Vec::new())
+    };
+    let signed = record.sign(&chain, &KeyPair::from_seed(&[1; 32]));
+    let state = |in_force, pending: Option<u64>| StoredEpochState {
+        in_force: Epoch(in_force),
+        pending: pending.map(Epoch),
+    };
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
+    let proposed = StoreWrite::Record {
+        signed: signed.clone(),
+        epoch: state(0, Some(1)),
+    };
+    for (write, is_in_force) in [
+        (proposed, false),
+        (StoreWrite::Signature(signed.clone()), false),
+        (StoreWrite::Epoch(state(0, None)), false),
+        (StoreWrite::Epoch(state(1, None)), true),
+    ] {
+        store.write(&write).unwrap();
+        assert_eq!(store.load().unwrap().epoch_records[&Epoch(1)], signed);
+
+        // Release 0.6 reads the value as a bare record, and fails on the name of the parameter.
+        let value = store.backend.get(Table::Records, &records::key(Epoch(1)));
+        let bare: SignedRecord = decode("records", &value.unwrap().unwrap()).unwrap();
+        assert_eq!(bare.record.enables_motions(), is_in_force, "{write:?}");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Translates each write of the core into one atomic batch.
 
-use axolotl_common::{SignedRecord, recovery::RegistryStart};
+use axolotl_common::recovery::RegistryStart;
 use axolotl_registry_core::{
     stored::{StoreWrite, StoreWriteRefusal},
     types::{node::NodeRecord, recovery_state::RecoveryBallotState},
@@ -9,7 +9,7 @@ use axolotl_registry_core::{
 use super::{
     EPOCH_END, LEDGER, Store, StoreError,
     backend::{Batch, Table},
-    decode,
+    decode, records,
 };
 
 /// Returns the changes that a write makes to the store.
@@ -74,14 +74,21 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
         StoreWrite::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
         StoreWrite::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
         StoreWrite::Maintenance(None) => batch.remove(Table::Meta, "maintenance"),
-        StoreWrite::Epoch(epoch) => batch.put_meta("epoch", epoch),
+        StoreWrite::Epoch(epoch) => {
+            records::reveal(&mut batch, store, epoch.in_force)?;
+            batch.put_meta("epoch", epoch);
+        }
         StoreWrite::Record { signed, epoch } => {
-            once(Table::Records, &record_key(signed), "records")?;
-            batch.put(Table::Records, record_key(signed), signed);
+            once(
+                Table::Records,
+                &records::key(signed.record.number),
+                "records",
+            )?;
+            records::put(&mut batch, signed, epoch.in_force);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::LearnedRecord { signed, epoch } => {
-            batch.put(Table::Records, record_key(signed), signed);
+            records::put(&mut batch, signed, epoch.in_force);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::RecoveryRecord {
@@ -93,12 +100,16 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
             if ledger.newest() != Some(*ballot) {
                 return Err(StoreWriteRefusal::OldBallot(*ballot).into());
             }
-            once(Table::Records, &record_key(signed), "records")?;
-            batch.put(Table::Records, record_key(signed), signed);
+            once(
+                Table::Records,
+                &records::key(signed.record.number),
+                "records",
+            )?;
+            records::put(&mut batch, signed, epoch.in_force);
             batch.put_meta("epoch", epoch);
             batch.put_meta(LEDGER, &ledger.without_intent());
         }
-        StoreWrite::Signature(signed) => batch.put(Table::Records, record_key(signed), signed),
+        StoreWrite::Signature(signed) => records::update(&mut batch, store, signed)?,
         StoreWrite::BallotState(ledger) => batch.put_meta(LEDGER, ledger),
         StoreWrite::Statement(signed) => {
             batch.put(Table::Statements, signed.statement.author.0, signed);
@@ -148,8 +159,4 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
 /// Returns the key of a start; keys have the order of the counters.
 pub(super) fn start_key(start: RegistryStart) -> Vec<u8> {
     [&start.start_number.to_be_bytes()[..], &start.id.0[..]].concat()
-}
-
-fn record_key(signed: &SignedRecord) -> [u8; 8] {
-    signed.record.number.0.to_be_bytes()
 }

@@ -183,6 +183,7 @@ pub(crate) fn refused_decisions() -> Vec<Notice> {
             validator_count: n,
             quorum,
         },
+        RecoveryRefusal::OwnersMissing(missing_owners()),
         RecoveryRefusal::RecoveryIsAutomatic {
             survivors: 2,
             validator_count: n,
@@ -268,4 +269,12 @@ pub(crate) fn request_faults() -> Vec<Notice> {
             detail: "release axolotl-node:2: there is no image axolotl-node:2".to_owned(),
         },
     ])
+}
+
+pub(super) fn missing_owners() -> axolotl_registry_core::types::owner_refusal::MissingOwners {
+    axolotl_registry_core::types::owner_refusal::MissingOwners {
+        owners: vec!["acme".parse().unwrap(), "birch".parse().unwrap()],
+        remaining_seats: 2,
+        quorum: 3,
+    }
 }

@@ -348,6 +348,7 @@ fn tables() -> Vec<Table> {
             "`recovery.advice` in `GET /status`.",
             RecoveryAdvice::VARIANTS,
             notices([
+                RecoveryAdvice::OwnersMissing(calls::missing_owners()),
                 RecoveryAdvice::BringBack { platform: PLATFORM },
                 RecoveryAdvice::AddNodes,
                 RecoveryAdvice::OneRegistry,

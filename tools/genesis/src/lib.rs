@@ -1,6 +1,7 @@
 //! `axolotl genesis`: genesis documents for people who run a chain of their own.
 
 mod alloc;
+mod founders;
 pub mod import;
 mod parameters;
 mod permissions;
@@ -110,6 +111,8 @@ pub enum GenesisCommand {
     Check(FileArgs),
 }
 
+pub use founders::read_founder;
+
 /// Keys that people hold.
 #[derive(Args, Clone, Debug)]
 pub struct OfflineArgs {
@@ -125,8 +128,8 @@ pub struct OfflineArgs {
     #[arg(long, value_name = "TIME", value_parser = time, requires = "offline_keys")]
     change_delay: Option<Duration>,
     /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
-    /// validators. Repeat for each; every validator then needs an owner.
-    #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR")]
+    /// validators; or the owner.txt that its playbook wrote. Repeat for each; every validator then needs an owner.
+    #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR", value_parser = read_founder)]
     owners: Vec<FoundingOwner>,
     /// What validators enforce in a quorum recovery [default: crash]. Under byzantine the registry's operator cannot fork the chain,
     /// but only 3, 6, 9, ... validators recover automatically.
@@ -621,6 +624,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     if !args.no_exit_veto {
         axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
         axolotl["compactStorage"] = true.into();
+        axolotl["oldestRelease"] = json!(axolotl_common::OldestRelease::NEWEST);
     }
     if let Some(key) = args.authority_key {
         axolotl["authorityKey"] = json!(key);

@@ -166,6 +166,9 @@ impl<'a> Nomination<'a> {
             spec.chain.id,
             signers.join(", ")
         ));
+        output::note(
+            "The holder of that key can take over at any time, and the appointment lapses when the owners change. Do not appoint in advance.",
+        );
         output::print(&super::still_missing(self.path, holders, seats))
     }
 }

@@ -13,7 +13,8 @@ use axolotl_client::{
 use axolotl_common::{
     ApprovableDecision, Approval, Hash,
     authority::MAX_OFFLINE_KEYS,
-    registry_api::{NodeSelfStatus, PendingRecordReport},
+    owners::GovernanceLink,
+    registry_api::{NodeSelfStatus, PastEpochChange, PendingRecordReport},
 };
 use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_settings::Sources;
@@ -141,6 +142,15 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
     Ok(states)
 }
 
+/// Returns whether a later record carried or voided a change. Any record does, except that a motion
+/// outlasts those that keep its governance.
+fn settles(later: &PastEpochChange, change: &Reviewed) -> bool {
+    let ownership = later.signed_record.record.ownership.as_deref();
+    let link = ownership.and_then(|ownership| ownership.governance.as_ref());
+    let is_motion = change.review.signed_record.record.motion().is_some();
+    !(is_motion && matches!(link, Some(GovernanceLink::Keeps(_))))
+}
+
 /// Sends approvals, and waits until the node shows them or the record is final.
 async fn deliver(
     node: &JsonRpc,
@@ -192,19 +202,19 @@ async fn deliver(
                 }
                 later => later.map_err(advise)?,
             };
-            if let Some(successor) = later.first() {
+            if let Some(decisive) = later.iter().find(|past| settles(past, change)) {
                 ensure!(
-                    successor.record_hash == record,
+                    decisive.motion_hash.unwrap_or(decisive.record_hash) == record,
                     "record {record} is void: epoch {} ({}) took force in its place; `axolotl status` shows whether it was issued again",
-                    successor.epoch,
-                    successor.change_description
+                    decisive.epoch,
+                    decisive.change_description
                 );
                 return Ok("The record is in force.".to_owned());
             }
         }
         ensure!(
             Instant::now() < deadline,
-            "record {record}: {} did not take the approval; the record was withdrawn, or the key has no say in it",
+            "record {record}: {} did not take the approval; the record was withdrawn or has expired, or the key has no say in it",
             node.name()
         );
     }

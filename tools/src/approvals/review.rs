@@ -1,19 +1,25 @@
-//! What an approver sees before signing. The record is hashed here, and all that it changes is read from it.
+//! What an approver sees before signing. The record or its motion is hashed here, and all that it changes is read from it.
 
 #[cfg(test)]
 mod tests;
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use anyhow::{Context, ensure};
-use axolotl_client::table;
+use axolotl_client::{output, table};
 use axolotl_common::{
     ChainId, ChainRef, EpochRecord, ParamsChange, ValidatorSet,
     membership::RecordKind,
-    owners::{OwnerSeatShare, check_succession},
+    owners::{Motion, OwnerSeatShare, check_succession},
     params::GenesisOnlyParams,
     proposal::{approvers, describe, newly_barred},
     registry_api::{OfflineRecordReviewData, PendingRecordReport, SeatReport},
 };
 use serde::Serialize;
+
+/// Tells an approver which part of the review is no part of a motion.
+const MOTION_NOTE: &str = "The nodes above are those of today. Your approval stays valid when owners move their seats to other nodes,\n\
+    and the validators that a removed owner has by then are barred too.\n";
 
 /// A change whose report matches its record. As JSON it reads as a [`PendingRecordReport`] again.
 #[derive(Debug, Serialize)]
@@ -46,7 +52,7 @@ impl TryFrom<PendingRecordReport> for Reviewed {
         let [old, new] = [&review.predecessor_record, record]
             .map(|record| ValidatorSet::new(&chain, record, review.quorum_rule));
         ensure!(
-            new.record_hash() == claimed.record_hash
+            record.approval_hash(&chain) == claimed.record_hash
                 && record.predecessor_hash == old.record_hash()
                 && record.kind.is_planned(),
             "record {}: its contents do not match its hash; do not approve it, and fetch it again from a node of your own",
@@ -57,7 +63,7 @@ impl TryFrom<PendingRecordReport> for Reviewed {
         let mut warnings = seat_warnings(&old, &new);
         warnings.extend(rule_warnings(&review));
         Ok(Self {
-            report: PendingRecordReport::new(signed, new.record_hash(), &old, claimed.waits_for),
+            report: PendingRecordReport::new(signed, claimed.record_hash, &old, claimed.waits_for),
             approved_by: approvers(&chain, review.offline_keys.as_ref(), &old, signed),
             quorum: new.quorum(),
             warnings,
@@ -76,13 +82,17 @@ impl Reviewed {
     /// Returns everything that an approver agrees to.
     pub(crate) fn describe(&self) -> String {
         let (report, record, old) = (&self.report, self.record(), &self.old);
+        let motion = record.motion();
         let mut facts = vec![
-            ("Record", report.record_hash.to_string()),
+            (self.subject(), report.record_hash.to_string()),
             (
                 "Chain",
                 format!("{} (genesis {})", self.chain.id, self.chain.genesis_hash),
             ),
-            ("Epoch", report.epoch.to_string()),
+            match motion {
+                Some(motion) => ("Expires", expiry_text(motion)),
+                None => ("Epoch", report.epoch.to_string()),
+            },
             ("Change", describe(old, record)),
         ];
         facts.extend(
@@ -148,12 +158,21 @@ impl Reviewed {
             .map(table::plain)
         };
         let seats: Vec<_> = report.resulting_seats.iter().map(seat).collect();
-        [
+        let mut sections = vec![
             table::facts(&facts),
             self.owners(),
             table::render(["SEAT OF", "NODE", "NODE KEY"], &seats, false),
-        ]
-        .join("\n")
+        ];
+        sections.extend(motion.map(|_| MOTION_NOTE.to_owned()));
+        sections.join("\n")
+    }
+
+    /// Returns what the approver signs.
+    fn subject(&self) -> &'static str {
+        match self.record().motion() {
+            Some(_) => "Motion",
+            None => "Record",
+        }
     }
 
     /// Returns each parameter that the record sets, with its old and its new value.
@@ -218,6 +237,11 @@ impl Reviewed {
     }
 }
 
+fn expiry_text(motion: &Motion) -> String {
+    let time = UNIX_EPOCH.checked_add(Duration::from_secs(motion.expires_at));
+    time.map_or_else(|| "never".to_owned(), output::time_text)
+}
+
 fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
     let (n, occupied, quorum) = (new.len(), new.occupants().count(), new.quorum());
     let (mut warnings, moves_seats) = (Vec::new(), old.members() != new.members());
@@ -270,6 +294,11 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
         .iter()
         .map(ToString::to_string)
         .collect();
+    if let Some(release) = request.new_values.oldest_release {
+        warnings.push(format!(
+            "this cannot be undone: nodes and followers of releases before {release} stop, and cannot open their data"
+        ));
+    }
     if request.new_values.administrator_changes().is_some() {
         let effect = if before.requires_account_roles {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"

@@ -45,6 +45,15 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
     let Some(recovery) = status.recovery else {
         bail!("the registry reports no lost quorum, so nothing was changed; see `axolotl status`");
     };
+
+    // The question below would promise that the chain continues.
+    if let Some(advice) = &recovery.advice
+        && advice.code == "owners_missing"
+        && approvals.is_empty()
+    {
+        bail!("{}", advice.message);
+    }
+
     // The registry refuses the request if this epoch ends while the operator reads the question.
     let epoch = recovery.epoch_without_quorum;
     operation.confirm(&format!("Epoch {epoch}: {}\nThe chain will continue from {} of its {} validators; the highest block reported is {}. Finalised blocks \

@@ -1,6 +1,7 @@
 //! `axolotl registry backup` and `restore`.
 
 use std::{
+    fmt,
     fs::{self, Metadata},
     net::SocketAddr,
     os::unix::fs::{DirBuilderExt, MetadataExt, lchown},
@@ -11,6 +12,8 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_client::registry::{RegistryClient, RegistryRefusal};
 use axolotl_common::{KeyPair, PublicKey, registry_api::MembershipResponse, registry_backup};
+use axolotl_files::{copy_text, write_atomic};
+use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 use axolotl_registry::{
     authority::{load_or_make_key, replace, write_if_absent, write_key},
     backup::{Contents, encrypted},
@@ -26,11 +29,13 @@ use axolotl_service::{
     password::{self, Password},
 };
 use axolotl_settings::Sources;
+use axolotl_storage::genesis_file::is_large;
 use clap::Args;
 use reqwest::StatusCode;
 use rustix::process::geteuid;
 
 use super::flags::{HealthArgs, OperatorArgs};
+use crate::snapshot::genesis_of;
 
 /// Timeout for the answer of a registry that lives.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +43,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `backup` and `restore`.
 #[derive(Debug, Args)]
 pub struct BackUpArgs {
-    /// Backup file.
+    /// Backup file. `restore` also takes the directory or s3:// URL of an archive, with BACKUP_CREDENTIALS_FILE if that needs any.
     pub file: PathBuf,
     /// File whose first line is the password of the backup.
     #[arg(long, value_name = "FILE")]
@@ -54,7 +59,7 @@ pub(crate) fn load_copy(copy: &StoreCopy, directory: &Path) -> anyhow::Result<St
     Ok(Store::open(directory)?.load()?)
 }
 
-fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
+pub(crate) fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
     let path = &args.password_file;
     password::read(path).with_context(|| format!("--password-file {}", path.display()))
 }
@@ -108,14 +113,42 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
     ))
 }
 
-/// Makes the data directory of a registry from a back-up; returns what the command prints.
+/// What an archive holds of a registry.
+pub struct ArchivedRegistry {
+    /// The registry's encrypted backup.
+    pub(crate) backup: Vec<u8>,
+    /// The archive's password, which may have come from a pipe.
+    pub(crate) password: Password,
+    pub(crate) write_genesis: WriteGenesis,
+}
+
+/// Writes an archive's genesis to a file.
+type WriteGenesis = Box<dyn Fn(&Path) -> anyhow::Result<()>>;
+/// Opens the archive that a command names; `None` if it names a file. The modules for archives build on this one.
+pub type OpenArchive = fn(&BackUpArgs, &Sources) -> anyhow::Result<Option<ArchivedRegistry>>;
+
+impl fmt::Debug for ArchivedRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ArchivedRegistry(…)")
+    }
+}
+
+/// Makes the data directory of a registry from an archive, or else from the file in `args`; returns what the command prints.
 ///
 /// # Errors
 /// When the back-up cannot be read, the registry lives, or the directory holds another one.
-pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
+pub async fn restore(
+    args: &BackUpArgs,
+    archive: Option<ArchivedRegistry>,
+) -> anyhow::Result<String> {
     let name = || args.file.display().to_string();
-    let bytes = fs::read(&args.file).with_context(name)?;
-    let opened = registry_backup::decrypt(&read_password(args)?, &bytes);
+    let opened = match &archive {
+        Some(archive) => registry_backup::decrypt(&archive.password, &archive.backup),
+        None => {
+            let bytes = fs::read(&args.file).with_context(name)?;
+            registry_backup::decrypt(&read_password(args)?, &bytes)
+        }
+    };
     let (authority, json) = opened.with_context(name)?;
     let contents: Contents = serde_json::from_slice(&json).with_context(name)?;
     let public = authority.as_ref().map(KeyPair::public);
@@ -129,6 +162,11 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     let key_file = args.operator.secrets.key_path();
     let password = password::of_keys(args.operator.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
+    if let Some(archive) = &archive {
+        let genesis = tempfile::NamedTempFile::new_in(data_dir)?;
+        (archive.write_genesis)(genesis.path()).with_context(name)?;
+        install_large_genesis(data_dir, genesis.path())?;
+    }
     install(data_dir, &key_file, authority.as_ref(), password, &contents)?;
     let store_dir = store::directory(data_dir);
     for made in [
@@ -136,6 +174,8 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
         &store::counter_file(&store_dir),
         &key_file,
         &appointment_path(data_dir),
+        &data_dir.join(GENESIS_FILE),
+        &data_dir.join(SUMMARY_FILE),
     ] {
         give(made, &owner);
     }
@@ -147,6 +187,19 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
         data_dir.display(),
         humantime::format_duration(age)
     ))
+}
+
+/// Copies a genesis into a registry's data directory, if it is too large for the store.
+pub(crate) fn install_large_genesis(data_dir: &Path, genesis: &Path) -> anyhow::Result<()> {
+    if !is_large(genesis) {
+        return Ok(());
+    }
+
+    copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
+    if let Some(summary) = genesis_of(genesis)?.0.summary() {
+        write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(&summary)?)?;
+    }
+    Ok(())
 }
 
 /// Writes key, appointment and store of a backup into a data directory. `password` encrypts the key.

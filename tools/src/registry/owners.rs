@@ -18,8 +18,9 @@ use crate::operate::{decide, proposals};
 pub enum OwnersCommand {
     /// Give the seats of a running chain their first owners. This cannot be undone.
     Init {
-        /// An owner: its name, its owner key, and the key of each of its validators. Repeat for each.
+        /// An owner: its name, its owner key, and the key of each of its validators; or a file with these. Repeat for each.
         #[arg(long = "owner", required = true, value_name = "NAME,KEY,VALIDATOR")]
+        #[arg(value_parser = axolotl_genesis::read_founder)]
         owners: Vec<FoundingOwner>,
         /// The registry.
         #[command(flatten)]

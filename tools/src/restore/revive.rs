@@ -11,11 +11,9 @@ use axolotl_common::{
     Approval, Height,
     registry_api::{RecoverRequest, RecoveryPhase, StatusResponse},
 };
-use axolotl_files::{copy_text, create_private_dir, write_atomic};
-use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
+use axolotl_files::create_private_dir;
 use axolotl_registry::backup::Contents;
 use axolotl_settings::Sources;
-use axolotl_storage::genesis_file::is_large;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -27,11 +25,8 @@ use super::{
 use crate::{
     local::old_site,
     operate::decide,
-    registry::backup::install,
-    snapshot::{
-        genesis_of,
-        restart::{check_authority, read_json},
-    },
+    registry::backup::{install, install_large_genesis},
+    snapshot::restart::{check_authority, read_json},
     up::{
         Startup,
         keys::{key_password, key_path, probe_authority_command},
@@ -139,16 +134,7 @@ pub(super) fn stage_registry(
         settings: None,
     };
 
-    // The registry keeps a large genesis in files beside its store.
-    if is_large(&backup.genesis_file) {
-        copy_text(&backup.genesis_file, &directory.join(GENESIS_FILE))?;
-        if let Some(summary) = genesis_of(&backup.genesis_file)?.0.summary() {
-            write_atomic(
-                &directory.join(SUMMARY_FILE),
-                &serde_json::to_vec(&summary)?,
-            )?;
-        }
-    }
+    install_large_genesis(&directory, &backup.genesis_file)?;
 
     let key_file = key_path(&restore.startup, staging)?;
     let password = key_password(&restore.startup)?;

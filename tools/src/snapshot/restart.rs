@@ -235,6 +235,7 @@ impl Restart {
             record.ownership = Some(Box::new(Ownership {
                 owners: ownership.owners.clone(),
                 charter: ownership.charter.clone(),
+                governance: None,
                 seats: record
                     .members
                     .iter()
@@ -247,6 +248,7 @@ impl Restart {
             head.validators.ownership(),
             self.appointment.as_ref(),
         );
+        record.link_to_governance_of(&head.validators);
         check_succession(&chain.spec().chain, &head.validators, &record)?;
         // The registry learns from this form which one the chain has.
         let form = SignatureForm::short_if(chain.params()?.newest().authority_signs_short_form);

@@ -22,6 +22,8 @@ const REBOOT_S: u64 = 180;
 /// Delay of a fault that is often the consequence of another one. The alert about the cause fires
 /// first, and the rules then hold this one back.
 const CONSEQUENCE_S: u64 = REBOOT_S + 30;
+/// The silent member is paged itself, and gets this long for the repair before all others are.
+const MEMBER_SILENT_S: u64 = 900;
 
 pub(in crate::health) const NODE_NOT_READY: AlertPolicy =
     AlertPolicy::warning("AxolotlNodeNotReady")
@@ -104,6 +106,11 @@ pub enum NodeFault {
         /// What it changes.
         change: String,
     },
+    /// Other owners do not vote, and one more loss would leave too few to decide anything.
+    MemberSilent {
+        /// The owners none of whose validators vote.
+        owners: Vec<OwnerName>,
+    },
     /// A node gives no status. Only the command that asks it can report that.
     NoStatus {
         /// Where it was asked.
@@ -166,6 +173,9 @@ impl NodeFault {
             Self::ApprovalNeeded { .. } => {
                 AlertPolicy::warning("AxolotlApprovalNeeded").fails_strict()
             }
+            Self::MemberSilent { .. } => AlertPolicy::warning("AxolotlMemberSilent")
+                .with_delay_s(MEMBER_SILENT_S)
+                .fails_strict(),
             Self::Unready(why) => why.policy(),
         }
     }
@@ -214,6 +224,9 @@ impl NodeFault {
                 owner: owner(),
                 epoch: Epoch(9),
                 change: "set gas-limit=30000000".to_owned(),
+            },
+            Self::MemberSilent {
+                owners: vec![owner()],
             },
             Self::NoStatus {
                 url: "http://10.0.0.4:8080".to_owned(),
@@ -279,6 +292,12 @@ impl fmt::Display for NodeFault {
             } => write!(
                 f,
                 "proposal {epoch} ({change}) awaits the approval of {owner}; review it with `axolotl owner changes`"
+            ),
+            Self::MemberSilent { owners } => write!(
+                f,
+                "no validator of {} votes; one more lost member would halt the chain, and the owners could then decide nothing. \
+                 Call them, or have their seats moved while that is still possible",
+                Vec::from_iter(owners.iter().map(ToString::to_string)).join(", ")
             ),
             Self::NoStatus { url, cause } => write!(f, "the node at {url} gives no status: {cause}"),
             Self::GatewayNodeUnready { node } => write!(

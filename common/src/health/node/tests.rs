@@ -129,10 +129,24 @@ fn assert_codes(failure: impl Fn(&mut NodeObservations), of_validator: &str, of_
 }
 
 #[test]
-fn failures_of_other_members_raise_nothing() {
+fn a_healthy_site_and_proposals_for_other_members_raise_nothing() {
     assert_codes(|_| {}, "", "");
-    assert_codes(|node| node.view.validators[1].voting = Some(false), "", "");
     assert_codes(|node| propose(node, 2), "", "");
+}
+
+#[test]
+fn silent_members_are_named_when_one_more_loss_would_leave_the_owners_unable_to_decide() {
+    for (owner_count, silent_count, expected) in
+        [(4, 1, "member_silent"), (7, 1, ""), (7, 2, "member_silent")]
+    {
+        let fall_silent = |node: &mut NodeObservations| {
+            node.view.validators = (1..=owner_count).map(seat).collect();
+            for silent in &mut node.view.validators[1..=silent_count] {
+                silent.voting = Some(false);
+            }
+        };
+        assert_codes(fall_silent, expected, expected);
+    }
 }
 
 #[test]

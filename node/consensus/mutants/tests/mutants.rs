@@ -27,7 +27,9 @@ use sim::{
     failovers::Witnesses,
     fleets, floors, forecasts, histories, liveness,
     losses::random_loss,
-    lost_votes, members, outages, owners, random_setup, run, schedules, thefts, vetoes,
+    lost_votes, members, motion_records,
+    motions::{Ending, vote},
+    outages, owners, random_setup, run, schedules, thefts, vetoes,
     world::{Setup, heavy::Heavy},
 };
 
@@ -540,6 +542,37 @@ fn detects_a_planned_record_that_bypasses_the_owners_control_of_their_seats() {
     ] {
         finds(rule, "owners", 8, owners::annexed);
     }
+}
+
+#[test]
+fn detects_a_registry_that_replays_or_stretches_a_motion() {
+    for (rule, invariant) in [
+        (OfAll::MotionReplayed, "replay"),
+        (OfAll::DataLossKeepsGovernance, "data_loss"),
+        (OfAll::WithdrawalKeepsGovernance, "withdrawal"),
+        (OfAll::MotionNeverExpires, "expiry"),
+        (OfAll::MotionMovesSeats, "seats"),
+        (OfAll::MotionBarsAnybody, "bars"),
+    ] {
+        let breaks_invariant = |seed: &u64| {
+            let outcome = rule.during(|| motion_records::run(*seed));
+            outcome.is_err_and(|violation| violation.invariant == invariant)
+        };
+        let seed = sim::seeds(100).into_iter().find(breaks_invariant);
+        println!("{rule:?}: {invariant} breaks at seed {seed:?}");
+        assert!(seed.is_some(), "{rule:?} does not break {invariant}");
+    }
+}
+
+#[test]
+fn detects_a_vote_that_swaps_can_void_or_starve_or_that_outlasts_its_expiry() {
+    let carried = |seed| vote(seed, Ending::Carried);
+    finds(Mutant::MotionApprovalsDropped, "vote", 4, carried);
+    finds(OfRegistry::MotionRewritten, "vote", 8, carried);
+    finds(OfRegistry::SwapsStarveMotion, "starved", 8, carried);
+    finds(Mutant::ExpiredMotionPrevoted, "expiry", 8, |seed| {
+        vote(seed, Ending::Expired)
+    });
 }
 
 #[test]

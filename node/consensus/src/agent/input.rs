@@ -68,6 +68,10 @@ pub struct LocalView {
     /// The peers that closed a working connection and that no redial has reached, each with the
     /// time since the close. A connection that timed out does not count as closed.
     pub time_since_close_by_peer: Vec<(PublicKey, Duration)>,
+    /// The timestamp of the last block, in seconds since 1970.
+    pub head_timestamp: u64,
+    /// The time of this node's wall clock, in seconds since 1970.
+    pub wall_clock_s: u64,
     /// The time since the process started.
     pub uptime: Duration,
     /// The time since votes last decided a block in this process.
@@ -183,7 +187,7 @@ pub enum AgentEvent {
     },
     /// Approvals of a pending record arrived.
     ApprovalsReceived {
-        /// The hash of the record.
+        /// The hash of the record, or of its motion.
         record_hash: Hash,
         /// The approvals. Invalid ones are ignored.
         approvals: Vec<Approval>,

@@ -97,6 +97,8 @@ impl Bench {
         let mut validator = Validator::new(config, agent);
         validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = LocalView {
+            head_timestamp: 0,
+            wall_clock_s: 0,
             stored_promises: PromisesToRegistry {
                 accepted_registry_start: Some(start(1)),
                 authority_generation: 0,

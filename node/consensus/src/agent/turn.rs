@@ -693,7 +693,7 @@ impl AgentTurn<'_> {
             .any(|peer| peer_needs_record(peer, &signed.record))
     }
 
-    /// Gossips all pending records, with the approvals that they have collected.
+    /// Gossips all pending records and any displaced motion, with the approvals that they have collected.
     fn gossip_pending_records(&mut self) {
         self.resend_schedule.schedule_pending_resend(self.now);
 
@@ -701,7 +701,9 @@ impl AgentTurn<'_> {
             .pending_records
             .all()
             .iter()
-            .map(|pending| Arc::clone(&pending.signed_record))
+            .map(|pending| &pending.signed_record)
+            .chain(self.pending_records.displaced_motion())
+            .cloned()
             .collect();
         for record in records {
             self.emit(AgentEffect::GossipRecord(record));

@@ -19,6 +19,7 @@ fn with<T>(
     then: impl FnOnce(&RecordCheckContext<'_>) -> T,
 ) -> T {
     then(&RecordCheckContext {
+        head_timestamp: 0,
         chain: &chain(),
         authorities: &GenesisAuthorities {
             first_authority_key: Some(authority().public()),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_common::{PublicKey, ValidatorSet};
+use axolotl_common::{OldestRelease, PublicKey, ValidatorSet};
 
 use crate::{agent::LocalView, driver::Driver, input::Now};
 
@@ -22,14 +22,19 @@ pub(crate) struct PeerLivenessView {
     pub(crate) admins_forbid_replacement: bool,
     /// Whether the chain has adopted the short form of signatures.
     pub(crate) authority_signs_short_form: bool,
+    /// Whether the chain's oldest release allows motions.
+    pub(crate) allows_motions: bool,
+    /// The wall clock in seconds since 1970, and the monotonic time at which it was read.
+    wall_clock_reading: (u64, Now),
     /// The connected peers that are in this node's epoch, and not far behind its head.
     caught_up_peers: BTreeSet<PublicKey>,
     /// The peers that have closed their connection, or are unfit.
     down_peers: BTreeSet<PublicKey>,
 }
 
-impl From<&LocalView> for PeerLivenessView {
-    fn from(node_view: &LocalView) -> Self {
+impl PeerLivenessView {
+    /// Takes the parts of a view that the node had at `now`.
+    pub(crate) fn new(node_view: &LocalView, now: Now) -> Self {
         let own_epoch = node_view.validators.epoch();
         let own_height = node_view.head.height;
 
@@ -53,13 +58,19 @@ impl From<&LocalView> for PeerLivenessView {
             obeyed_authority_generation: node_view.obeyed_generation(),
             admins_forbid_replacement: node_view.admins_forbid_replacement,
             authority_signs_short_form: node_view.params.newest().authority_signs_short_form,
+            allows_motions: OldestRelease::has_motions(node_view.params.newest().oldest_release),
+            wall_clock_reading: (node_view.wall_clock_s, now),
             caught_up_peers,
             down_peers,
         }
     }
-}
 
-impl PeerLivenessView {
+    /// Returns the time of the wall clock at `now`, in seconds since 1970.
+    pub(crate) fn wall_clock_s(&self, now: Now) -> u64 {
+        let (seconds, read_at) = self.wall_clock_reading;
+        seconds.saturating_add(now.saturating_sub(read_at).as_secs())
+    }
+
     /// Returns whether the node with this key can be expected to vote if it has a seat in the epoch
     /// that follows `validators`.
     pub(crate) fn is_live(

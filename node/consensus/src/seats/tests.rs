@@ -63,6 +63,8 @@ fn judge(
 ) -> Option<&'static str> {
     let is_silent = |other: &PublicKey| silent.iter().any(|seed| key(*seed).public() == *other);
     let view = SeatChangeContext {
+        allows_motions: false,
+        wall_clock_s: 0,
         chain: &chain(),
         rules: &SeatChangeRules {
             authorities: authorities(),

@@ -90,6 +90,8 @@ pub(crate) enum Fault {
     Fleet(FleetFault),
     /// Faults of the nodes that members start by hand.
     Member(MemberFault),
+    /// A step of the owners' vote on a motion.
+    Vote(super::motions::VoteStep),
 }
 
 /// What a record in the short form does.

@@ -484,6 +484,7 @@ pub(super) fn setup(
         owned: false,
         charter: None,
         is_hand_started: false,
+        has_motions: false,
         copying: None,
         traced: false,
     }

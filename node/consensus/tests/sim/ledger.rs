@@ -11,6 +11,7 @@ use axolotl_common::{
     PublicKey, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     membership::{PlannedRecordFault, RecordKind, check_planned},
+    owners::check_motion_expiry,
     params::GenesisOnlyParams,
     recovery::{ValidatorSets, with_set_added},
 };
@@ -352,6 +353,7 @@ impl Chain {
         }
         if let Some(record) = &block.record {
             self.check_planned(record).map_err(|why| why.to_string())?;
+            check_motion_expiry(&record.record, block.timestamp).map_err(|why| why.to_string())?;
             self.forks_above(record)?;
         }
         Ok(())

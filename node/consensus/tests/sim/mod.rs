@@ -24,6 +24,8 @@ pub(crate) mod losses;
 pub(crate) mod lost_votes;
 pub(crate) mod machine;
 pub(crate) mod members;
+pub(crate) mod motion_records;
+pub(crate) mod motions;
 pub(crate) mod net;
 pub(crate) mod node;
 pub(crate) mod outages;
@@ -76,6 +78,7 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
         owned: false,
         charter: None,
         is_hand_started: false,
+        has_motions: false,
         copying: None,
         traced: false,
     }

@@ -587,7 +587,7 @@ impl Engine {
         let approved_record = pending_records
             .iter()
             .map(|pending| &pending.signed_record)
-            .find(|signed| signed.record.hash(&spec.chain) == record_hash);
+            .find(|signed| signed.record.approval_hash(&spec.chain) == record_hash);
         let Some(signed) = approved_record else {
             return true;
         };

@@ -70,7 +70,7 @@ pub fn build_block(
     let schedules = Schedules::read(spec, state)?;
     let mut header = header_after(&schedules, parent, parent_hash, timestamp, &builder)?;
     let rules = schedules.rules_of(spec, &header)?;
-    let mut requests = requests_of(spec, governance, header.number, requests);
+    let mut requests = requests_of(spec, governance, &header, requests);
     let writes = schedules.writes(spec, header.number, &requests);
     let writes = writes.unwrap_or_else(|_| {
         requests.clear();
@@ -197,7 +197,7 @@ pub fn complete_block(
         ..header.clone()
     };
     compare(&found, &expected)?;
-    check_requests(spec, governance, header.number, &requests).map_err(InvalidBlock::from)?;
+    check_requests(spec, governance, &header, &requests).map_err(InvalidBlock::from)?;
     let writes = schedules.writes(spec, header.number, &requests);
     let writes = writes.map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
     let draft = Block::new(header, transactions, requests);

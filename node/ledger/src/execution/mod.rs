@@ -41,7 +41,7 @@ pub use deadline::{
     MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, TimeLimit, Unlimited,
 };
 pub use evm::precompiles;
-pub use records::{DueRecord, Governance, RequestFault, check_request};
+pub use records::{DueRecord, Governance, RequestFault};
 pub use simulate::{
     Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError, simulate, unsigned,
 };

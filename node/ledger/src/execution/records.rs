@@ -1,10 +1,11 @@
 //! EIP-7685 requests: the epoch record that a block may carry, or must.
 
+use alloy_consensus::Header;
 use alloy_primitives::Bytes;
 use axolotl_common::{
     Epoch, Height, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedRecordFault, RecordKind, check_planned},
-    owners::check_consent,
+    owners::{check_consent, check_motion_expiry},
     recovery::{
         ChainRestartFault, RecoveryDraftError, check_acknowledgements,
         check_governing_acknowledgements, check_restart,
@@ -114,21 +115,28 @@ fn check_authority(
     signer.map(drop).ok_or(RequestFault::Signature)
 }
 
-/// Checks that a request is a record which the block at `height` may carry, when `validators` vote
+/// Checks that a request is a record which the block with `header` may carry, when `validators` vote
 /// on that block: a planned record that succeeds their epoch, has not expired, names validators
 /// that make sense, and is signed by the authority.
 ///
 /// # Errors
 /// When it is not, with the reason.
-pub fn check_request(
+fn check_request(
     spec: &ChainSpec,
     validators: &ValidatorSet,
-    height: u64,
+    header: &Header,
     request: &[u8],
 ) -> Result<SignedRecord, RequestFault> {
     let signed = decode(spec, request)?;
     let (chain, authorities) = (&spec.chain, &spec.authorities);
-    check_planned(chain, authorities, validators, Height(height), &signed)?;
+    check_planned(
+        chain,
+        authorities,
+        validators,
+        Height(header.number),
+        &signed,
+    )?;
+    check_motion_expiry(&signed.record, header.timestamp).map_err(PlannedRecordFault::from)?;
     Ok(signed)
 }
 
@@ -178,11 +186,11 @@ fn check_due(
     Ok(())
 }
 
-/// Checks the requests of the block at `height`.
+/// Checks the requests of the block with `header`.
 pub(super) fn check_requests(
     spec: &ChainSpec,
     governance: Governance<'_>,
-    height: u64,
+    header: &Header,
     requests: &[Bytes],
 ) -> Result<(), RequestFault> {
     if requests.len() > MAX_REQUESTS {
@@ -192,22 +200,22 @@ pub(super) fn check_requests(
         return check_due(spec, due, requests.first());
     }
     for request in requests {
-        check_request(spec, governance.validators, height, request)?;
+        check_request(spec, governance.validators, header, request)?;
     }
     Ok(())
 }
 
-/// Returns the requests for the block at `height`, chosen from those that its builder offers.
+/// Returns the requests for the block with `header`, chosen from those that its builder offers.
 pub(super) fn requests_of(
     spec: &ChainSpec,
     governance: Governance<'_>,
-    height: u64,
+    header: &Header,
     mut offered: Vec<Bytes>,
 ) -> Vec<Bytes> {
     if let Some(due) = &governance.record_due_in_block {
         return vec![encode_record(due.signed_record)];
     }
-    offered.retain(|request| check_request(spec, governance.validators, height, request).is_ok());
+    offered.retain(|request| check_request(spec, governance.validators, header, request).is_ok());
     offered.truncate(MAX_REQUESTS);
     offered
 }

@@ -3,7 +3,7 @@
 //! | name | holds |
 //! |---|---|
 //! | `lock` | pid of the process that has the directory; locked with `flock` while it lives |
-//! | `version` | format version of everything here; written last when the directory is first used, and [raised](note_compact) once |
+//! | `version` | format version of everything here; written last when the directory is first used, and [raised](note_oldest_release) once |
 //! | `node.key` | seed of the Ed25519 key, hexadecimal or encrypted with a password, mode 0600 |
 //! | `volume.json` | volume id and public key; a copy of the id lies beside the consensus log |
 //! | `incarnation` | starts of this directory |
@@ -35,7 +35,7 @@ use std::{
 };
 
 use axolotl_common::{
-    KeyPair, NodeId, PublicKey, VolumeId,
+    KeyPair, NodeId, OldestRelease, PublicKey, VolumeId,
     genesis::GenesisError,
     key_file::{self, KeyFileFault},
 };
@@ -50,7 +50,9 @@ use super::{Access, genesis_file::GenesisFileError};
 /// Version of the formats in a new data directory. Nodes announce it, so an upgrade is not rolled back past a change of it.
 pub const FORMAT_VERSION: u32 = 1;
 /// Version of a directory that may hold compressed blocks and the short index. Only the chain brings it about, never an upgrade.
-pub const COMPACT_FORMAT_VERSION: u32 = 2;
+const COMPACT_FORMAT_VERSION: u32 = 2;
+/// Version of a directory whose chain requires release 0.7, and so may hold records with motions.
+pub const NEWEST_FORMAT_VERSION: u32 = 3;
 /// Largest genesis document that is held in memory; [`genesis_file`](crate::genesis_file) reads larger ones.
 pub const MAX_GENESIS_BYTES: u64 = 64 << 20;
 /// Largest small record.
@@ -84,7 +86,7 @@ pub enum DataDirError {
     },
     /// A newer program wrote it, or a flipped bit made another number of its version, which has no checksum.
     #[error(
-        "{} has format version {found}, this binary supports up to {COMPACT_FORMAT_VERSION}; use a newer release. \
+        "{} has format version {found}, this binary supports up to {NEWEST_FORMAT_VERSION}; use a newer release. \
          If none has used the directory, its file `version` is damaged: {RESTORE}",
         path.display()
     )]
@@ -465,15 +467,21 @@ impl DataDir {
     }
 }
 
-/// Makes earlier releases refuse a data directory, before compact formats are written there; durable when this returns. Does nothing
-/// to a directory that holds only a chain.
+/// Makes the releases before `release` refuse a data directory; durable when this returns. Does nothing to a directory that holds
+/// only a chain.
 ///
 /// # Errors
 /// When the version cannot be read or written.
-pub fn note_compact(dir: &Path) -> Result<(), FileError> {
+pub fn note_oldest_release(dir: &Path, release: OldestRelease) -> Result<(), FileError> {
+    let needed = match release {
+        OldestRelease::V0_6 => COMPACT_FORMAT_VERSION,
+        OldestRelease::V0_7 => NEWEST_FORMAT_VERSION,
+    };
+
     let path = dir.join("version");
-    if read_line(&path)? == Some(FORMAT_VERSION.to_string()) {
-        write_atomic(&path, format!("{COMPACT_FORMAT_VERSION}\n").as_bytes())?;
+    let found = read_line(&path)?.and_then(|text| text.parse::<u32>().ok());
+    if found.is_some_and(|found| found < needed) {
+        write_atomic(&path, format!("{needed}\n").as_bytes())?;
     }
     Ok(())
 }
@@ -500,7 +508,7 @@ fn last_incarnation(dir: &Path) -> Result<u64, DataDirError> {
 
 fn check_version(dir: &Path, text: &str) -> Result<(), DataDirError> {
     match text.parse::<u32>() {
-        Ok(found @ 1..) if found > COMPACT_FORMAT_VERSION => Err(DataDirError::Newer {
+        Ok(found @ 1..) if found > NEWEST_FORMAT_VERSION => Err(DataDirError::Newer {
             path: dir.to_owned(),
             found,
         }),

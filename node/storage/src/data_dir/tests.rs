@@ -66,7 +66,7 @@ fn a_second_process_learns_who_has_it() {
 #[test]
 fn faults_are_named() {
     let cases: [(&str, Option<&[u8]>, &str); 10] = [
-        ("version", Some(b"3\n"), "newer release"),
+        ("version", Some(b"4\n"), "newer release"),
         ("version", Some(b"x"), "not a valid version"),
         ("version", Some(b"0\n"), "not a valid version"),
         ("node.key", None, "missing"),

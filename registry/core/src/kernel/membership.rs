@@ -7,6 +7,7 @@
 pub mod chain;
 pub mod conduct;
 pub mod disruption;
+mod motions;
 pub mod proposals;
 mod succession;
 pub mod tenures;
@@ -349,6 +350,7 @@ impl Membership {
         let Some(chain) = &mut self.chain else {
             return false;
         };
+        chain.note_head_timestamps(reports);
         let Some(outcome) = chain.pending_outcome(reports) else {
             return false;
         };

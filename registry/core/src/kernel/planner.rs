@@ -33,7 +33,8 @@
 //!     fetch the older blocks that too few nodes hold. The history feature names these nodes.
 //! 13. A validator that is alive is replaced after those that are gone ([`lost_votes`]).
 //! 14. During a planned restart, validators are changed only for failures.
-//! 15. A proposal that a change of the validators has displaced is signed again afterwards.
+//! 15. A proposal that a change of the validators has displaced is signed again afterwards. A motion
+//!     yields only to the replacement of a failed validator, so that no series of swaps keeps it out.
 //! 16. Until enough validators have called this process, only nodes whose data is here are started,
 //!     and none is created or removed. To a registry that runs on a copy of the store, the nodes of
 //!     the active registry seem to be gone.

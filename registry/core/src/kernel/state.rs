@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use axolotl_common::{
-    CommitCertificate, Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
+    CommitCertificate, Height, Member, NodeId, OldestRelease, ParamsSchedule, PublicKey, Zone,
     genesis::GenesisError, registry_api::NodeState,
 };
 
@@ -236,7 +236,10 @@ impl KernelState {
     /// Returns the version of parameter records that a node must support to follow the chain, once
     /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
-        let mut version = chain.highest_params_record_version;
+        let genesis_release = chain.genesis_document.axolotl().oldest_release;
+        let mut version = chain
+            .highest_params_record_version
+            .max(genesis_release.map_or(0, OldestRelease::params_version));
 
         // Validators may report parameters that come from records which the store lacks.
         let params = self.params(chain);

@@ -618,7 +618,8 @@ impl fmt::Display for PlanWaitReason {
             Self::SeatWaits { node, owner } => write!(
                 f,
                 "the seat of {node} waits for its owner {owner}, who has no spare running; {owner} can endorse one with \
-                 `axolotl owner endorse`"
+                 `axolotl owner endorse`. If it does not answer, move or park its seat while the other owners can still \
+                 decide (docs/consortium.md, \"A member is silent\")"
             ),
             Self::SpawnPause => f.write_str(
                 "the most recently added nodes never joined; backing off before adding another",

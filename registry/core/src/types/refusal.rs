@@ -646,6 +646,9 @@ pub enum RecoveryRefusal {
         /// Quorum of the epoch.
         quorum: usize,
     },
+    /// No decision helps: the owners that run a node hold too few seats for a quorum.
+    #[error("{0}")]
+    OwnersMissing(crate::types::owner_refusal::MissingOwners),
     /// No decision is needed: there are enough survivors for an automatic recovery without loss.
     #[error(
         "{survivors} of {validator_count} validators are reachable and {required_survivors} are required: recovery runs automatically, without data loss"

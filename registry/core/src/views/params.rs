@@ -19,7 +19,7 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         let needs_owners = deciding_owners(&chain.validators, record).is_some();
         PendingParams {
             epoch: record.number,
-            record_hash: record.hash(&chain.genesis_document.chain()),
+            record_hash: record.approval_hash(&chain.genesis_document.chain()),
             needs_owner_approval: needs_owners,
             needs_approval: needs_owners
                 || (change.needs_approval() && chain.authorities().offline_keys.is_some()),

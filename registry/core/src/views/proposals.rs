@@ -62,7 +62,7 @@ fn status(
     now: Now,
 ) -> GovernanceProposalStatus {
     let reference = chain.genesis_document.chain();
-    let record = proposal.signed_record.record.hash(&reference);
+    let record = proposal.signed_record.record.approval_hash(&reference);
     let (stage, waits_for) = match proposal.outcome {
         GovernanceProposalOutcome::Open => {
             let why = objection(state, chain, record, now);
@@ -77,7 +77,7 @@ fn status(
         }
         GovernanceProposalOutcome::InForce => (GovernanceProposalState::InForce, None),
         GovernanceProposalOutcome::Superseded
-            if proposals::is_withdrawing(proposal, state.head(now)) =>
+            if chain.is_withdrawing(proposal, state.head(now)) =>
         {
             (GovernanceProposalState::Withdrawing, None)
         }
@@ -86,10 +86,15 @@ fn status(
         }
         GovernanceProposalOutcome::Displaced(_) => {
             let follow_up = proposals::follow_up(state, &snapshot::observe(state, now, None), now);
-            (
-                GovernanceProposalState::Void,
-                follow_up.and_then(Result::err).as_ref().map(Notice::from),
-            )
+            let obstacle = follow_up.and_then(Result::err).as_ref().map(Notice::from);
+
+            // A motion outlasts its record, and stays open while it waits for the next one.
+            let stage = if chain.is_motion_open(&proposal.signed_record.record, state.head(now)) {
+                progress(chain, proposal, record, None)
+            } else {
+                GovernanceProposalState::Void
+            };
+            (stage, obstacle)
         }
         GovernanceProposalOutcome::Reissued | GovernanceProposalOutcome::Expired => {
             (GovernanceProposalState::Void, None)
@@ -127,16 +132,20 @@ fn progress(
         )
     };
     let is_approved = !open.lacks_owner_approvals() && (owners_decide || offline() != Some(false));
+
+    let has_lost_approvals = |before: TrackedGovernanceProposal<'_>| {
+        let hash_before = before
+            .signed_record
+            .record
+            .approval_hash(&chain.genesis_document.chain());
+        before.outcome == GovernanceProposalOutcome::Reissued && hash_before != hash
+    };
     match objection {
         Some(why) if is_approved && why.code == NO_LIVE_QUORUM => {
             GovernanceProposalState::WaitingForQuorum
         }
         _ if is_approved => GovernanceProposalState::Approved,
-        _ if chain
-            .proposals()
-            .nth(1)
-            .is_some_and(|before| before.outcome == GovernanceProposalOutcome::Reissued) =>
-        {
+        _ if chain.proposals().nth(1).is_some_and(has_lost_approvals) => {
             GovernanceProposalState::IssuedAgain
         }
         _ => GovernanceProposalState::Proposed,

@@ -192,6 +192,7 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         block_reward,
         requires_account_roles: _,
         authority_signs_short_form: _,
+        oldest_release: _,
     } = *params;
     [
         ("gasLimit", json!(gas_limit.to_string())),

@@ -5,7 +5,8 @@ mod tests;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_common::params::{
-    AccountAddress, AdministratorChanges, MaxBaseFeeMultiple, Param, ParamsUpdate, Wei,
+    AccountAddress, AdministratorChanges, MaxBaseFeeMultiple, OldestRelease, Param, ParamsUpdate,
+    Wei,
 };
 use axolotl_ledger::{amount::Amount, params::typed_address};
 use axolotl_service::user_file::value;
@@ -78,6 +79,10 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
                 .any(|on| text.eq_ignore_ascii_case(on));
             ensure!(is_on, "expected `on`; it cannot be switched off");
             update.enables_short_form_signing = true;
+        }
+        Param::OldestRelease => {
+            let known = OldestRelease::VARIANTS.join(" or ");
+            update.oldest_release = Some(text.parse().map_err(|_| anyhow!("expected {known}"))?);
         }
         Param::Permissions => {
             let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \

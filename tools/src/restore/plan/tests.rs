@@ -219,6 +219,7 @@ fn restarting_from_a_block_before_a_change_of_owners_or_authority_key_is_refused
     let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
     let owned = |owner: &Owner, charter: Option<OwnersCharter>| ChainEndSummary {
         ownership: Some(Ownership {
+            governance: None,
             owners: vec![owner.clone()],
             seats: Vec::new(),
             charter,

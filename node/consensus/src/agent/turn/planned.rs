@@ -31,13 +31,14 @@ impl AgentTurn<'_> {
             authorities: &self.config.seat_change_rules.authorities,
             validators,
             next_height: self.node_view.head.height.next(),
+            head_timestamp: self.node_view.head_timestamp,
             forks: self.node_view.forks,
             genesis_fork: self.config.seat_change_rules.genesis_fork,
             params: &self.node_view.params,
             genesis_only_params: &self.config.seat_change_rules.genesis_only_params,
         };
 
-        let outlook = PeerLivenessView::from(self.node_view);
+        let outlook = PeerLivenessView::new(self.node_view, now);
         let seat_view = SeatChangeContext {
             chain: self.chain,
             rules: &self.config.seat_change_rules,
@@ -47,6 +48,8 @@ impl AgentTurn<'_> {
             is_live: &|key| outlook.is_live(driver, now, validators, key),
             admins_forbid_replacement: outlook.admins_forbid_replacement,
             authority_signs_short_form: outlook.authority_signs_short_form,
+            allows_motions: outlook.allows_motions,
+            wall_clock_s: outlook.wall_clock_s(now),
         };
 
         action(self.pending_records, &context, &seat_view)
@@ -187,10 +190,10 @@ impl AgentTurn<'_> {
         gains_vote && is_fit && supports_all_forks
     }
 
-    /// Adds approvals to the pending record with this hash, and gossips it if any of them is new.
+    /// Adds approvals to the record or the motion with this hash, and gossips it if any of them is new.
     pub(super) fn on_approvals_received(&mut self, record_hash: Hash, approvals: &[Approval]) {
         let chain = self.chain;
-        let has_hash = |signed: &SignedRecord| signed.record.hash(chain) == record_hash;
+        let has_hash = |signed: &SignedRecord| signed.record.approval_hash(chain) == record_hash;
         let updated_record = self.with_pending_records(|pending, context, _| {
             pending.add_approvals(context, has_hash, approvals)
         });

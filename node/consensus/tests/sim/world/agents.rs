@@ -111,6 +111,8 @@ impl World {
             params: chain.params,
             connected_peers: self.peers(node),
             time_since_close_by_peer: closed.collect(),
+            head_timestamp: chain.timestamp(),
+            wall_clock_s: self.nodes[node].wall_clock,
             uptime: since(running.since),
             time_since_last_decision: running.decided.map(since),
         })

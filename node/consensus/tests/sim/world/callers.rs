@@ -437,14 +437,17 @@ impl World {
             tx_pool_queued: 0,
             base_fee: None,
             head_certificate: None,
-            head_timestamp: None,
+            head_timestamp: self
+                .setup
+                .has_motions
+                .then(|| of_node.disk.chain.timestamp()),
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
             configured_oldest_block: floor,
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
-            pending_governance_proposal: None,
+            pending_governance_proposal: self.proposal_report(node),
             txpools_copied_up_to_epoch: None,
             state_history: None,
             is_data_directory_lost: self.machine.vanished.get(&node) == Some(&true),

@@ -125,6 +125,7 @@ impl World {
             Fault::Loss(fault) => self.loss_fault(fault)?,
             Fault::Fleet(fault) => self.fleet_fault(fault)?,
             Fault::Member(fault) => self.member_fault(fault)?,
+            Fault::Vote(step) => self.vote_step(step)?,
         }
         Ok(())
     }

@@ -28,9 +28,10 @@ mod lives;
 mod loss;
 mod maintenance;
 mod members;
+mod motions;
 mod offers;
 mod outages;
-mod owners;
+pub(crate) mod owners;
 mod params;
 mod phases;
 mod reads;
@@ -291,6 +292,8 @@ pub(crate) struct Setup {
     pub(crate) charter: Option<FaultModel>,
     /// Whether the registry fills seats without a runtime: see [`super::members`].
     pub(crate) is_hand_started: bool,
+    /// Whether the owners approve motions: see [`super::motions`].
+    pub(crate) has_motions: bool,
     /// How nodes that are far behind take over the state of another one; `None` if they execute every block.
     pub(crate) copying: Option<Copying>,
     /// Whether a trace is kept.
@@ -366,6 +369,7 @@ pub(crate) struct World {
     green: green::GreenWatch,
     lasting: liveness::Lasting,
     members: members::Members,
+    vote: motions::Vote,
     lives: u64,
     /// Nodes that ever met each start.
     met: BTreeMap<RegistryStart, BTreeSet<usize>>,
@@ -442,6 +446,7 @@ impl World {
             green: green::GreenWatch::default(),
             lasting: liveness::Lasting::default(),
             members: members::Members::default(),
+            vote: motions::Vote::default(),
             lives: 0,
             met: BTreeMap::new(),
             answered: BTreeMap::new(),

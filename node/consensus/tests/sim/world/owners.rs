@@ -2,7 +2,10 @@
 
 use axolotl_common::{
     ApprovableDecision, Approval, EpochRecord, FaultModel, KeyPair, Member, Origin, SignedRecord,
-    owners::{Endorsement, OwnedSeat, Owner, OwnerName, Ownership, Revocation, SeatEntitlement},
+    owners::{
+        Endorsement, GovernanceLink, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
+        SeatEntitlement,
+    },
     registry_api::Directive,
 };
 
@@ -26,15 +29,15 @@ const SPARES: [(usize, usize); 3] = [(SPARE, 0), (REVOKED, VICTIM), (6, 2)];
 /// Number of the ways in which [`annex`] alters a record.
 const WAYS: usize = 8;
 
-pub(super) fn owner_key(owner: usize) -> KeyPair {
+pub(crate) fn owner_key(owner: usize) -> KeyPair {
     key(220 + owner)
 }
 
-pub(super) fn name(owner: usize) -> OwnerName {
+pub(crate) fn name(owner: usize) -> OwnerName {
     format!("owner{owner}").parse().unwrap()
 }
 
-pub(super) fn endorsement(node: usize, owner: usize) -> Endorsement {
+pub(crate) fn endorsement(node: usize, owner: usize) -> Endorsement {
     Endorsement::new(&chain_ref(), &member(node), &owner_key(owner))
 }
 
@@ -46,7 +49,12 @@ fn seat(owner: usize, tenure: SeatEntitlement) -> OwnedSeat {
     }
 }
 
-fn owned_genesis(origin: Origin, n: usize, model: Option<FaultModel>) -> EpochRecord {
+pub(crate) fn owned_genesis(
+    origin: Origin,
+    n: usize,
+    model: Option<FaultModel>,
+    has_motions: bool,
+) -> EpochRecord {
     let owner = |owner| Owner::new(name(owner), owner_key(owner).public());
     let mut ownership = Ownership {
         owners: (0..n).map(owner).collect(),
@@ -54,6 +62,7 @@ fn owned_genesis(origin: Origin, n: usize, model: Option<FaultModel>) -> EpochRe
             .map(|owner| seat(owner, SeatEntitlement::Held))
             .collect(),
         charter: model.map(Into::into),
+        governance: has_motions.then_some(GovernanceLink::Renews),
     };
     let revocation = Revocation::new(&chain_ref(), key(REVOKED).public(), &owner_key(VICTIM));
     ownership.owners[VICTIM]
@@ -111,7 +120,7 @@ impl World {
         if !self.setup.owned && charter.is_none() {
             return;
         }
-        let record = owned_genesis(self.origin, n, charter);
+        let record = owned_genesis(self.origin, n, charter, self.setup.has_motions);
         for node in &mut self.nodes {
             node.disk.chain = Chain::of(record.clone(), self.setup.plan.quorum);
         }

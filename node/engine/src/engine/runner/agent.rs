@@ -29,6 +29,7 @@ use crate::engine::{
     ChainConflict, EngineError, PendingRecordStatus, RegistryIntroduction, elapsed_since,
     record_gossip::{decode_message, encode_message, is_of_newer_release},
     tasks,
+    worker::unix_now_s,
 };
 
 /// The channel for the answer to a directive.
@@ -234,6 +235,8 @@ impl EngineRunner {
             admins_forbid_replacement: self.chain.has_fixed_administrators(),
             connected_peers: connected_peers.collect(),
             time_since_close_by_peer: closed_connections.collect(),
+            head_timestamp: head.header.timestamp,
+            wall_clock_s: unix_now_s(),
             uptime: elapsed_since(self.started_at),
             time_since_last_decision: last_decided_at.map(|at| at.elapsed()),
         }

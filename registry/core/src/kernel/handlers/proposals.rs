@@ -1,16 +1,19 @@
 //! Handles the operator's proposals to change owners, parameters or forks. The registry signs the
 //! record of a proposal, and the approvers sign it at their own nodes.
 //!
-//! A proposal's *motion* is the change that it asks for. A *withdrawal* is a record that changes
-//! nothing, and only supersedes the proposal before it.
+//! A *withdrawal* is a record that changes nothing, and only supersedes the proposal before it.
 //!
 //! Only one proposal is open at a time, because the record that comes into force voids all others.
 //! Repeating the open proposal changes nothing. A change of the owners replaces any other proposal,
 //! and a change of parameters replaces another change of parameters.
 
 use axolotl_common::{
-    Epoch, ForkChange, ParamsChange, SignedRecord, owners::check_succession, params::ParamsRequest,
-    proposal::ProposedChange, registry_api::OwnerChange, sim_assert,
+    Epoch, ForkChange, OldestRelease, ParamsChange, SignedRecord,
+    owners::check_succession,
+    params::{ParamsFault, ParamsRequest},
+    proposal::ProposedChange,
+    registry_api::OwnerChange,
+    sim_assert,
 };
 
 use crate::{
@@ -24,12 +27,16 @@ use crate::{
             roster::{self, ProposedValidatorsBuilder},
             rule_changes, snapshot,
         },
+        recovery::missing_owners,
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
-        cluster_event::ClusterEvent, effect::EffectCollector, owner_refusal::OwnershipCallRefusal,
-        plan::SeatChange, refusal::CallRefusal,
+        cluster_event::ClusterEvent,
+        effect::{ClockReadings, EffectCollector},
+        owner_refusal::OwnershipCallRefusal,
+        plan::SeatChange,
+        refusal::{CallRefusal, RecoveryRefusal},
     },
 };
 
@@ -56,21 +63,31 @@ impl GovernanceProposalHandler<'_> {
             .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
         let is_recovering =
             self.state.recovery_in_progress.is_some() || has_pending_recovery_record;
+
+        // Without those owners the recovery never ends, so the refusal must not suggest a retry.
+        if is_recovering
+            && let Some(cluster) =
+                snapshot::recovery_view(self.state, self.out.input_time.now, None)
+            && let Some(missing) = missing_owners(&cluster)
+        {
+            return Err(RecoveryRefusal::OwnersMissing(missing).into());
+        }
+
         if is_recovering || chain.unsigned_record().is_some() {
             return Err(CallRefusal::ValidatorsChange);
         }
         Ok(chain)
     }
 
-    /// Returns the number of the open proposal, if it has this motion.
-    fn open_proposal_with(&self, motion: &ProposedChange) -> Option<Epoch> {
+    /// Returns the number of the open proposal, if it makes this change.
+    fn open_proposal_with(&self, proposed: &ProposedChange) -> Option<Epoch> {
         let proposal = self.state.membership.chain()?.open_proposal()?;
-        (proposal.change == motion).then(|| proposal.epoch())
+        (proposal.change == proposed).then(|| proposal.epoch())
     }
 
     /// Returns the change that a request to withdraw refers to: the change of the proposal that may
     /// still take effect, or of the proposal that is already being withdrawn.
-    fn motion_to_withdraw(&self) -> Option<&ProposedChange> {
+    fn change_to_withdraw(&self) -> Option<&ProposedChange> {
         let mut proposals = self.state.membership.chain()?.proposals();
         let newest = proposals.next()?;
         if newest.may_take_effect() {
@@ -105,7 +122,7 @@ impl GovernanceProposalHandler<'_> {
         change: OwnerChange,
     ) -> Result<ClusterEvent, CallRefusal> {
         let epoch = if matches!(change, OwnerChange::Withdraw) {
-            if self.motion_to_withdraw().is_none() {
+            if self.change_to_withdraw().is_none() {
                 return Err(OwnershipCallRefusal::Unchanged.into());
             }
             let withdrawal = SeatChange::Params {
@@ -127,7 +144,7 @@ impl GovernanceProposalHandler<'_> {
     fn sign_owner_change(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
         let state = &*self.state;
         let chain = self.chain_ready_for_proposal()?;
-        let now = self.out.input_time.now;
+        let ClockReadings { now, wall_ms } = self.out.input_time;
         let observed = snapshot::observe(state, now, None);
         let roster = ProposedValidatorsBuilder {
             state,
@@ -144,8 +161,8 @@ impl GovernanceProposalHandler<'_> {
                 let are_same_seats_proposed = chain
                     .ownerships()
                     .any(|proposed| proposed.seats == first_ownership.seats);
-                let motion = ProposedChange::from(&first_ownership);
-                if are_same_seats_proposed && let Some(epoch) = self.open_proposal_with(&motion) {
+                let proposed = ProposedChange::from(&first_ownership);
+                if are_same_seats_proposed && let Some(epoch) = self.open_proposal_with(&proposed) {
                     return Ok(epoch);
                 }
                 (members, first_ownership)
@@ -153,11 +170,11 @@ impl GovernanceProposalHandler<'_> {
             (_, None) => return Err(OwnershipCallRefusal::NoOwners.into()),
             (_, Some(current_ownership)) => {
                 let (shares, fault_model) = roster::requested_shares(current_ownership, change)?;
-                let motion = ProposedChange::Owners {
+                let proposed = ProposedChange::Owners {
                     shares: shares.clone(),
                     fault_model,
                 };
-                if let Some(epoch) = self.open_proposal_with(&motion) {
+                if let Some(epoch) = self.open_proposal_with(&proposed) {
                     return Ok(epoch);
                 }
                 roster.with_shares(current_ownership, &shares, fault_model)?
@@ -166,7 +183,13 @@ impl GovernanceProposalHandler<'_> {
 
         let head = state.head(now);
         let signed = chain
-            .sign_next(members, Some(Box::new(ownership)), head, self.settings)
+            .sign_next(
+                members,
+                Some(Box::new(ownership)),
+                head,
+                wall_ms,
+                self.settings,
+            )
             .ok_or(CallRefusal::ValidatorsChange)?;
         check_succession(
             &chain.genesis_document.chain(),
@@ -182,7 +205,7 @@ impl GovernanceProposalHandler<'_> {
     pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<ClusterEvent, CallRefusal> {
         let cancels_proposed_activation = change == ForkChange::Cancel
             && matches!(
-                self.motion_to_withdraw(),
+                self.change_to_withdraw(),
                 Some(ProposedChange::Fork(ForkChange::Activate(_)))
             );
         if cancels_proposed_activation {
@@ -200,6 +223,20 @@ impl GovernanceProposalHandler<'_> {
         mut request: ParamsRequest,
     ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
+
+        // Release 0.6 cannot read a record with the oldest release, but ends the rollback to 0.5
+        // with the record of short signatures.
+        let values = &mut request.new_values;
+        if let Some(OldestRelease::V0_6) = values.oldest_release {
+            let compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
+            let required = self.state.params(chain).newest().required_release();
+            if let Some(release) = required.or(compact_genesis.then_some(OldestRelease::V0_6)) {
+                let fault = ParamsFault::OldestReleaseNotHigher(release);
+                return Err(CallRefusal::ParamsRefused { fault });
+            }
+            values.oldest_release = None;
+            values.enables_short_form_signing = true;
+        }
 
         // If owners or offline keys govern the chain, convert the older field
         // `permissions_administrator` into `administrators` where the validators support that
@@ -228,7 +265,7 @@ impl GovernanceProposalHandler<'_> {
         let schedule = self.state.params(chain).as_of(head);
 
         let has_proposed_params = matches!(
-            self.motion_to_withdraw(),
+            self.change_to_withdraw(),
             Some(ProposedChange::Params(ParamsChange::Set(_)))
         );
         let change = if has_proposed_params && schedule.scheduled_params.is_none() {
@@ -240,24 +277,24 @@ impl GovernanceProposalHandler<'_> {
     }
 
     fn change_params(&mut self, change: ParamsChange) -> Result<ClusterEvent, CallRefusal> {
-        let motion = ProposedChange::Params(change.clone());
+        let proposed = ProposedChange::Params(change.clone());
         let why = SeatChange::Params { change };
-        let epoch = self.sign_rule_change(&motion, &why)?;
+        let epoch = self.sign_rule_change(&proposed, &why)?;
         Ok(ClusterEvent::EpochSigned { epoch, why })
     }
 
     /// Signs a record that changes forks or parameters, or a withdrawal, and returns its number. If
-    /// the open proposal already makes the change `motion`, returns that proposal's number instead.
+    /// the open proposal already makes the change `proposed`, returns that proposal's number instead.
     fn sign_rule_change(
         &mut self,
-        motion: &ProposedChange,
+        proposed: &ProposedChange,
         change: &SeatChange,
     ) -> Result<Epoch, CallRefusal> {
-        if let Some(epoch) = self.open_proposal_with(motion) {
+        if let Some(epoch) = self.open_proposal_with(proposed) {
             return Ok(epoch);
         }
 
-        let now = self.out.input_time.now;
+        let ClockReadings { now, wall_ms } = self.out.input_time;
         rule_changes::check(self.state, change, now)?;
         let chain = self.chain_ready_for_proposal()?;
 
@@ -271,7 +308,7 @@ impl GovernanceProposalHandler<'_> {
         };
         if let Some(newest) = chain.proposals().next()
             && newest.may_take_effect()
-            && !may_replace(motion, newest.change)
+            && !may_replace(proposed, newest.change)
             && is_open_or_awaits_reissue(&newest)
         {
             return Err(CallRefusal::ProposalOpen {
@@ -282,17 +319,17 @@ impl GovernanceProposalHandler<'_> {
 
         let signed = change
             .rule_change_kind()
-            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings))
+            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), wall_ms, self.settings))
             .ok_or(CallRefusal::ValidatorsChange)?;
         Ok(self.store_as_pending(signed))
     }
 }
 
-/// Returns whether a motion about forks or parameters, or a withdrawal, may replace an earlier one.
-fn may_replace(motion: &ProposedChange, earlier: &ProposedChange) -> bool {
+/// Returns whether a proposal about forks or parameters, or a withdrawal, may replace an earlier one.
+fn may_replace(proposed: &ProposedChange, earlier: &ProposedChange) -> bool {
     let both_change_params = matches!(
-        (motion, earlier),
+        (proposed, earlier),
         (ProposedChange::Params(_), ProposedChange::Params(_))
     );
-    *motion == ProposedChange::WITHDRAWAL || earlier == motion || both_change_params
+    *proposed == ProposedChange::WITHDRAWAL || earlier == proposed || both_change_params
 }

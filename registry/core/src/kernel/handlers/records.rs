@@ -22,7 +22,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, EffectCollector},
+        effect::{ClockReadings, Effect, EffectCollector},
         plan::SeatChange,
     },
 };
@@ -126,7 +126,7 @@ impl EpochRecordHandler<'_> {
         if proposal
             .signed_record
             .record
-            .hash(&chain.genesis_document.chain())
+            .approval_hash(&chain.genesis_document.chain())
             == record_hash
         {
             let epoch = proposal.epoch();
@@ -185,7 +185,7 @@ impl EpochRecordHandler<'_> {
     /// `members` is ignored if `change` repeats a proposal, or changes forks or parameters. For the
     /// latter see [`TrackedChain::sign_rules`].
     pub(crate) fn propose(&mut self, members: Vec<Member>, change: SeatChange) {
-        let now = self.out.input_time.now;
+        let ClockReadings { now, wall_ms } = self.out.input_time;
 
         // Check the lease again: it may have expired during earlier actions of the same plan.
         if !self.state.holds_lease(now) {
@@ -203,7 +203,7 @@ impl EpochRecordHandler<'_> {
             if chain.pending_epoch_record.is_some() {
                 return;
             }
-            chain.sign_rules(kind, head, self.settings)
+            chain.sign_rules(kind, head, wall_ms, self.settings)
         } else if let SeatChange::Reissued {
             voided_epoch: voided,
         } = change
@@ -214,7 +214,7 @@ impl EpochRecordHandler<'_> {
                 .state
                 .endorsements
                 .next_ownership(&chain.validators, &members);
-            chain.sign_next(members, ownership, head, self.settings)
+            chain.sign_next(members, ownership, head, wall_ms, self.settings)
         };
         let Some(signed) = signed else {
             return;
@@ -247,7 +247,8 @@ impl EpochRecordHandler<'_> {
         head: Height,
     ) -> Option<SignedRecord> {
         let state = &*self.state;
-        let observed = snapshot::observe(state, self.out.input_time.now, None);
+        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let observed = snapshot::observe(state, now, None);
 
         // The operator may have withdrawn the proposal since the plan was made.
         let proposal = chain
@@ -260,6 +261,12 @@ impl EpochRecordHandler<'_> {
             observed: &observed,
         };
         let (members, ownership) = roster.reissue(&proposal).ok()?;
-        chain.sign_next(members, Some(Box::new(ownership)), head, self.settings)
+        chain.sign_next(
+            members,
+            Some(Box::new(ownership)),
+            head,
+            wall_ms,
+            self.settings,
+        )
     }
 }

@@ -2,14 +2,14 @@
 //! registered.
 
 use axolotl_common::{
-    Member, NodeId, PublicKey,
+    NodeId, OldestRelease, PublicKey,
     genesis::GenesisError,
     membership::MAX_MEMBERS,
     registry_api::{
         HealthResponse, Heartbeat, RegisterRequest, RegisterResponse, hold_sign_bytes,
         refusal_sign_bytes,
     },
-    short_form::{SHORT_FORM_VERSION, SignatureForm},
+    short_form::SignatureForm,
     tokens::TokenId,
 };
 
@@ -315,21 +315,23 @@ impl Registrar<'_> {
             return Ok(());
         };
 
-        // Compact storage and short signatures both came with release 0.6. A validator of an
-        // earlier release would refuse a genesis that uses either, so one version check decides on
-        // both.
-        let supports_short_form = |member: &Member| {
-            let node = self.state.nodes.by_key(&member.public_key);
-            node.is_some_and(|node| {
-                node.record.supported_versions.newest_params_version >= SHORT_FORM_VERSION
+        // A validator refuses a genesis with a field that its release does not know. Compact storage
+        // and short signatures both came with release 0.6.
+        let do_all_run = |release: OldestRelease| {
+            validators.iter().all(|member| {
+                let node = self.state.nodes.by_key(&member.public_key);
+                node.is_some_and(|node| node.record.supported_versions.is_at_least(release))
             })
         };
         let mut template = self.settings.genesis.clone();
-        if validators.iter().all(supports_short_form) {
+        if do_all_run(OldestRelease::V0_6) {
             template = template.preferring_compact_storage();
             if self.settings.genesis_prefers_short_signatures() {
                 template = template.preferring_short_signatures();
             }
+        }
+        if do_all_run(OldestRelease::NEWEST) {
+            template = template.preferring_newest_release();
         }
 
         let authority = &self.settings.authority;

@@ -16,13 +16,14 @@ use axolotl_common::{
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
-    owners::{Ownership, complete_charter, deciding_owners},
+    owners::{MOTION_LIFETIME, Ownership, complete_charter, deciding_owners},
     proposal::ProposedChange,
     recovery::ValidatorSets,
     short_form::SignatureForm,
 };
 
 use super::{
+    motions,
     proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
     tenures::OwnershipHistory,
 };
@@ -39,6 +40,8 @@ pub const RECORD_LIFETIME_BLOCKS: u64 = 1_000;
 const MAX_BLOCKS_PER_SECOND: u64 = 100;
 /// Additional lifetime of a record that owners must approve: a day at the highest block rate.
 const APPROVAL_LIFETIME_BLOCKS: u64 = 86_400 * MAX_BLOCKS_PER_SECOND;
+/// The same for the record of a motion, which must not expire before the motion does.
+const MOTION_LIFETIME_BLOCKS: u64 = MOTION_LIFETIME.as_secs() * MAX_BLOCKS_PER_SECOND;
 /// A record that no block has carried within this time may be replaced. If the validators agree to
 /// a record, a block carries it at once.
 pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
@@ -49,6 +52,8 @@ pub const SLOW_RECORD_TIMEOUT: Now = Now::from_secs(600);
 /// A record is given up only when the chain is this many blocks beyond its expiry, because a node
 /// does not read the height and the epoch of its heartbeat at the same instant.
 const EXPIRY_SLACK_BLOCKS: u64 = 5;
+/// The same for the expiry of a motion, in seconds of the chain's timestamps.
+const EXPIRY_SLACK_S: u64 = 10;
 
 /// The chain, once its genesis is formed.
 #[derive(Clone, Debug)]
@@ -96,6 +101,8 @@ pub struct TrackedChain {
     pub pending_epoch_record: Option<SignedRecord>,
     /// When this process signed the pending record.
     pub pending_record_signed_at: Now,
+    /// A timestamp that the chain has reached, as validators of the epoch in force report it.
+    pub(super) head_timestamp: Option<u64>,
 }
 
 /// The first and the last record that name a key. Its seats are searched only between them, so the
@@ -122,6 +129,8 @@ pub struct NodeChainReport {
     pub key: PublicKey,
     /// Height of its head.
     pub height: Height,
+    /// Timestamp of its head.
+    pub head_timestamp: Option<u64>,
     /// The epoch that governs the next block.
     pub epoch: Epoch,
     /// Hash of that epoch's record.
@@ -167,6 +176,7 @@ impl TrackedChain {
             forks: ForkSchedule::default(),
             pending_epoch_record: None,
             pending_record_signed_at: Now::ZERO,
+            head_timestamp: None,
         }
     }
 
@@ -377,7 +387,12 @@ impl TrackedChain {
             change,
             outcome: GovernanceProposalOutcome::Open,
         };
-        Some(proposal.with_outcome(successor, next_change, may_still_be_carried))
+        Some(proposal.with_outcome(
+            successor,
+            next_change,
+            &self.validators,
+            may_still_be_carried,
+        ))
     }
 
     /// Returns all proposals, newest first.
@@ -394,6 +409,52 @@ impl TrackedChain {
         self.proposals()
             .next()
             .filter(|proposal| proposal.outcome == GovernanceProposalOutcome::Open)
+    }
+
+    /// Returns whether no block above `head` may carry a record, or any other record of its motion.
+    pub(crate) fn has_expired(&self, record: &EpochRecord, head: Height) -> bool {
+        record.expiry_height <= Some(head) || self.has_motion_expired(record)
+    }
+
+    fn has_motion_expired(&self, record: &EpochRecord) -> bool {
+        let timestamp = self
+            .head_timestamp
+            .unwrap_or(0)
+            .saturating_sub(EXPIRY_SLACK_S);
+        record
+            .motion()
+            .is_some_and(|motion| motion.has_expired_at(timestamp))
+    }
+
+    /// Returns whether a record has a motion that a block above `head` could still carry.
+    pub(crate) fn is_motion_open(&self, record: &EpochRecord, head: Height) -> bool {
+        let amended = record.motion().map(|motion| motion.amends);
+        amended.is_some()
+            && amended == self.validators.governance()
+            && !self.has_expired(record, head)
+    }
+
+    /// Returns whether a proposal was superseded, but a block above `head` could still carry it.
+    pub(crate) fn is_withdrawing(
+        &self,
+        proposal: &TrackedGovernanceProposal<'_>,
+        head: Height,
+    ) -> bool {
+        proposal.outcome == GovernanceProposalOutcome::Superseded
+            && *proposal.change != ProposedChange::WITHDRAWAL
+            && !self.has_expired(&proposal.signed_record.record, head)
+    }
+
+    /// Returns whether any proposal [is withdrawing](Self::is_withdrawing).
+    pub(crate) fn has_proposal_to_withdraw(&self, head: Height) -> bool {
+        // Older proposals are settled. Reading them would cost more as the chain gets older.
+        let in_force = &self.validators;
+        let first_unsettled = in_force
+            .governance()
+            .map_or(in_force.epoch(), |id| id.epoch);
+        self.proposals()
+            .take_while(|proposal| proposal.preceding_validator_set.epoch() >= first_unsettled)
+            .any(|proposal| self.is_withdrawing(&proposal, head))
     }
 
     /// Returns the open proposal, if it is a parameter record.
@@ -482,6 +543,7 @@ impl TrackedChain {
             record.kind.is_planned()
                 && record.predecessor_hash == in_force.record_hash()
                 && pending_base.is_some_and(|base| record.expiry_height > Some(base))
+                && !self.has_motion_expired(record)
         };
         self.epoch_records
             .range(in_force.epoch()..)
@@ -658,9 +720,17 @@ impl TrackedChain {
         members: Vec<Member>,
         ownership: Option<Box<Ownership>>,
         head: Height,
+        wall_ms: u64,
         settings: &CoreSettings,
     ) -> Option<SignedRecord> {
-        let record = self.next_record(RecordKind::Planned, members, ownership, head, settings);
+        let record = self.next_record(
+            RecordKind::Planned,
+            members,
+            ownership,
+            head,
+            wall_ms,
+            settings,
+        );
 
         if let Some(SignedRecord {
             record: pending, ..
@@ -678,7 +748,14 @@ impl TrackedChain {
             }
         }
 
-        Some(settings.sign(&self.bytes_to_sign(&record), record))
+        Some(self.sign(record, settings))
+    }
+
+    /// Signs a new record, and gives it the approvals that its motion already has.
+    fn sign(&self, record: EpochRecord, settings: &CoreSettings) -> SignedRecord {
+        let mut signed = settings.sign(&self.bytes_to_sign(&record), record);
+        signed.approvals = motions::inherited_approvals(self, &signed);
+        signed
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator.
@@ -689,6 +766,7 @@ impl TrackedChain {
         &self,
         kind: RecordKind,
         head: Height,
+        wall_ms: u64,
         settings: &CoreSettings,
     ) -> Option<SignedRecord> {
         if let Some(pending) = &self.pending_epoch_record {
@@ -706,8 +784,16 @@ impl TrackedChain {
             .validators
             .ownership()
             .map(|ownership| Box::new(ownership.for_next_epoch()));
-        let record = self.next_record(kind, members, ownership, head, settings);
-        Some(settings.sign(&self.bytes_to_sign(&record), record))
+        let record = self.next_record(kind, members, ownership, head, wall_ms, settings);
+        Some(self.sign(record, settings))
+    }
+
+    /// Returns the additional lifetime of a record that owners must approve.
+    fn approval_lifetime_blocks(&self) -> u64 {
+        match self.validators.governance() {
+            Some(_) => MOTION_LIFETIME_BLOCKS,
+            None => APPROVAL_LIFETIME_BLOCKS,
+        }
     }
 
     /// Returns the height from which a record of this kind is void, if it is signed at `head`.
@@ -716,7 +802,7 @@ impl TrackedChain {
         let mut lifetime_blocks =
             RECORD_LIFETIME_BLOCKS + change_delay_secs * MAX_BLOCKS_PER_SECOND;
         if kind.changes_rules() && self.validators.ownership().is_some() {
-            lifetime_blocks += APPROVAL_LIFETIME_BLOCKS;
+            lifetime_blocks += self.approval_lifetime_blocks();
         }
 
         // A record that schedules or cancels a change must get into a block before the height at
@@ -743,6 +829,7 @@ impl TrackedChain {
         members: Vec<Member>,
         ownership: Option<Box<Ownership>>,
         head: Height,
+        wall_ms: u64,
         settings: &CoreSettings,
     ) -> EpochRecord {
         // Never use a lower base than the pending record's. Records then expire in the order in
@@ -774,6 +861,7 @@ impl TrackedChain {
             self.validators.ownership(),
             settings.appointment.as_deref(),
         );
+        motions::complete_governance(self, &mut record, wall_ms);
 
         let may_replace_proposal = matches!(
             record.kind,
@@ -781,7 +869,7 @@ impl TrackedChain {
         );
         if may_replace_proposal {
             let approval_blocks = if deciding_owners(&self.validators, &record).is_some() {
-                APPROVAL_LIFETIME_BLOCKS
+                self.approval_lifetime_blocks()
             } else {
                 0
             };
@@ -808,6 +896,22 @@ impl TrackedChain {
         self.validators.rule().byzantine_faults(set_size) + 1
     }
 
+    /// Advances the head's timestamp to one that an honest validator has reached without leaving
+    /// the epoch in force. So no block can have carried a motion that expires earlier.
+    pub(super) fn note_head_timestamps(&mut self, reports: &[NodeChainReport]) {
+        let in_force = &self.validators;
+        let mut timestamps: Vec<u64> = reports
+            .iter()
+            .filter(|report| report.epoch == in_force.epoch() && in_force.contains(&report.key))
+            .filter_map(|report| report.head_timestamp)
+            .collect();
+        timestamps.sort_unstable();
+
+        let possible_liars = self.min_credible_reports(in_force.len()) - 1;
+        let credible = timestamps.into_iter().nth_back(possible_liars);
+        self.head_timestamp = credible.or(self.head_timestamp);
+    }
+
     /// Determines from the nodes' heads and epochs what has become of the pending record, and of
     /// those that it replaced. Returns `None` if no record is pending, or its outcome is open.
     pub fn pending_outcome(&self, reports: &[NodeChainReport]) -> Option<PendingRecordOutcome> {
@@ -830,8 +934,10 @@ impl TrackedChain {
                     && report.epoch == self.validators.epoch()
             })
             .count();
-        let is_void = validators_past_expiry >= self.min_credible_reports(self.validators.len())
-            && self.unsigned_record().is_none();
+        let has_expired = validators_past_expiry
+            >= self.min_credible_reports(self.validators.len())
+            || self.has_motion_expired(&pending.record);
+        let is_void = has_expired && self.unsigned_record().is_none();
         is_void.then_some(PendingRecordOutcome::Void(pending.record.number))
     }
 

@@ -18,7 +18,8 @@ pub enum GovernanceProposalOutcome<'a> {
     Open,
     /// A final block carries the proposal.
     InForce,
-    /// A later proposal supersedes this one, but no record has succeeded their epoch yet.
+    /// A later proposal supersedes this one, but no record has succeeded their epoch yet. A motion
+    /// has this outcome until its governance ends.
     Superseded,
     /// The proposal was superseded or withdrawn, and another record has taken force.
     Withdrawn,
@@ -66,34 +67,24 @@ impl<'a> TrackedGovernanceProposal<'a> {
     /// Returns whether the owners must approve this proposal, and the approvals in the store fall
     /// short of a supermajority of seats. Those approvals were verified when they were stored.
     pub fn lacks_owner_approvals(&self) -> bool {
-        let Some(ownership) =
-            deciding_owners(self.preceding_validator_set, &self.signed_record.record)
-        else {
-            return false;
-        };
-
-        let approvals = &self.signed_record.approvals;
-        let approving_seats: usize = ownership
-            .owners
-            .iter()
-            .filter(|owner| approvals.iter().any(|approval| approval.key == owner.key))
-            .map(|owner| ownership.seats_of(&owner.name))
-            .sum();
-        approving_seats < ownership.supermajority()
+        deciding_owners(self.preceding_validator_set, &self.signed_record.record)
+            .is_some_and(|owners| !owners.has_supermajority(&self.signed_record.approvals))
     }
 
     /// Returns this proposal with its outcome filled in.
     ///
     /// `successor` is the record that ended the epoch in which the proposal was made, if that epoch
-    /// has ended. `next_change` is the change of the next proposal, if there is one.
+    /// has ended. `next_change` is the change of the next proposal, if there is one. `in_force` is
+    /// the validator set in force.
     pub(super) fn with_outcome(
         self,
         successor: Option<&'a EpochRecord>,
         next_change: Option<&ProposedChange>,
+        in_force: &ValidatorSet,
         may_still_be_carried: bool,
     ) -> Self {
         let outcome = match successor {
-            Some(successor) => self.outcome_after(successor, next_change),
+            Some(successor) => self.outcome_after(successor, next_change, in_force),
             None if next_change.is_some() => GovernanceProposalOutcome::Superseded,
             None if may_still_be_carried => GovernanceProposalOutcome::Open,
             None => GovernanceProposalOutcome::Expired,
@@ -106,6 +97,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
         &self,
         successor: &'a EpochRecord,
         next_change: Option<&ProposedChange>,
+        in_force: &ValidatorSet,
     ) -> GovernanceProposalOutcome<'a> {
         let record = &self.signed_record.record;
         if successor.number == record.number {
@@ -118,8 +110,12 @@ impl<'a> TrackedGovernanceProposal<'a> {
             return GovernanceProposalOutcome::Withdrawn;
         }
 
+        let is_motion_valid = record
+            .motion()
+            .is_some_and(|motion| Some(motion.amends) == in_force.governance());
         match next_change {
             Some(change) if change == self.change => GovernanceProposalOutcome::Reissued,
+            Some(_) if is_motion_valid => GovernanceProposalOutcome::Superseded,
             Some(_) => GovernanceProposalOutcome::Withdrawn,
             None if self.may_be_reissued_after(successor) => {
                 GovernanceProposalOutcome::Displaced(successor)
@@ -136,7 +132,8 @@ impl<'a> TrackedGovernanceProposal<'a> {
 
         // A proposal without a charter (the owners' rules of governance) may come from an older
         // release, which never proposed a void change again. So do not repeat it.
-        if self.signed_record.record.charter().is_none() {
+        let record = &self.signed_record.record;
+        if record.charter().is_none() && record.motion().is_none() {
             return false;
         }
 
@@ -154,6 +151,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
     fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
         self.signed_record.record.ownership.is_some()
             && self.preceding_validator_set.charter().is_none()
+            && self.preceding_validator_set.governance().is_none()
             && successor.kind == RecordKind::Planned
             && successor.members == self.preceding_validator_set.members()
             && successor.ownership.as_deref()

@@ -25,6 +25,7 @@ pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<NodeChainRepor
             is_in_time.then_some(NodeChainReport {
                 key: node.record.public_key,
                 height: beat.height,
+                head_timestamp: beat.head_timestamp,
                 epoch: beat.epoch,
                 epoch_record_hash: beat.epoch_record_hash,
             })

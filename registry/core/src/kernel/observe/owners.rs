@@ -45,10 +45,14 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
     let chain = state.membership.chain()?;
     let ownership = chain.validators.ownership()?;
 
-    // Any new epoch record voids the open proposal. An owner whose key the proposal removes could
-    // force such a record, by letting its validator fail or by revoking a node, and so block its
-    // own removal. So ignore the replacement nodes (spares) and the revocations of such an owner.
-    let open_proposal = chain.open_proposal().map(|proposal| proposal.signed_record);
+    // Any new epoch record voids an open proposal that has no motion. An owner whose key that
+    // proposal removes could force such a record, by letting its validator fail or by revoking a
+    // node, and so block its own removal. So ignore the replacement nodes (spares) and the
+    // revocations of such an owner.
+    let open_proposal = chain
+        .open_proposal()
+        .map(|proposal| proposal.signed_record)
+        .filter(|signed| signed.record.motion().is_none());
     let proposed_ownership = open_proposal
         .and_then(|signed| signed.record.ownership.as_deref())
         .unwrap_or(ownership);
@@ -83,6 +87,7 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
             .charter
             .as_ref()
             .is_some_and(|charter| charter.generation() < state.authority_generation),
+        has_motions: ownership.governance.is_some(),
         change_awaits_owner_approval: open_proposal
             .is_some_and(|signed| deciding_owners(&chain.validators, &signed.record).is_some()),
     })

@@ -5,7 +5,7 @@
 //! after the newest proposal was displaced or has expired.
 
 use axolotl_common::{
-    ForkChange, Height, NodeId, ParamsChange, membership::RecordKind, proposal::ProposedChange,
+    ForkChange, NodeId, ParamsChange, membership::RecordKind, proposal::ProposedChange,
     registry_api::Heartbeat,
 };
 
@@ -13,12 +13,14 @@ use super::{roster::ProposedValidatorsBuilder, rule_changes};
 use crate::{
     Now,
     kernel::{
-        membership::proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
-        nodes::Node,
-        planner::observed::ObservedCluster,
-        state::KernelState,
+        membership::proposals::GovernanceProposalOutcome, nodes::Node,
+        planner::observed::ObservedCluster, state::KernelState,
     },
     types::{plan::SeatChange, refusal::CallRefusal},
+};
+
+const WITHDRAWAL: SeatChange = SeatChange::Params {
+    change: ParamsChange::Withdraw,
 };
 
 /// Returns the trusted nodes at the head of the chain, each with its last heartbeat. These nodes
@@ -51,7 +53,7 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
         proposal
             .signed_record
             .record
-            .hash(&chain.genesis_document.chain())
+            .approval_hash(&chain.genesis_document.chain())
     });
 
     let is_lagging = |beat: &Heartbeat| {
@@ -68,14 +70,6 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
         .collect()
 }
 
-/// Returns whether a proposal was superseded, but has not expired, so that a block could still
-/// carry it.
-pub(crate) fn is_withdrawing(proposal: &TrackedGovernanceProposal<'_>, head: Height) -> bool {
-    proposal.outcome == GovernanceProposalOutcome::Superseded
-        && *proposal.change != ProposedChange::WITHDRAWAL
-        && proposal.signed_record.record.expiry_height > Some(head)
-}
-
 /// Returns the change that must be signed because the newest proposal was displaced or has expired,
 /// or why that change is not possible now. Returns `None` if nothing has to be signed.
 pub(crate) fn follow_up(
@@ -89,26 +83,29 @@ pub(crate) fn follow_up(
     }
     let newest = chain.proposals().next()?;
 
+    let head = state.head(now);
+    let is_withdrawal = *newest.change == ProposedChange::WITHDRAWAL;
     let change = match (newest.outcome, newest.change) {
         // The expired proposal may have superseded an earlier proposal that has not expired. That
         // earlier proposal could now get into a block, so sign a withdrawal to prevent it.
         (GovernanceProposalOutcome::Expired, _) => {
-            let head = state.head(now);
-            let may_earlier_return = chain
-                .proposals()
-                .any(|earlier| is_withdrawing(&earlier, head));
-            if !may_earlier_return {
+            if !chain.has_proposal_to_withdraw(head) {
                 return None;
             }
-            SeatChange::Params {
-                change: ParamsChange::Withdraw,
-            }
+            WITHDRAWAL
         }
 
-        // A proposal is displaced if another record took force first. It is not repeated once the
-        // chain has reached the proposal's expiry height.
+        // A swap of validators voids no motion, so a withdrawal that it displaced is repeated.
         (GovernanceProposalOutcome::Displaced(_), _)
-            if newest.signed_record.record.expiry_height <= Some(state.head(now)) =>
+            if is_withdrawal && chain.has_proposal_to_withdraw(head) =>
+        {
+            WITHDRAWAL
+        }
+
+        // A proposal is displaced if another record took force first. It is not repeated once it
+        // has expired.
+        (GovernanceProposalOutcome::Displaced(_), _)
+            if chain.has_expired(&newest.signed_record.record, head) =>
         {
             return None;
         }

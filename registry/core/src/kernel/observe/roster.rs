@@ -6,8 +6,8 @@
 use axolotl_common::{
     FaultModel, Member, PublicKey,
     owners::{
-        FoundingOwner, MAX_BARRED, OwnedSeat, Owner, OwnerFault, OwnerName, OwnerSeatShare,
-        OwnersCharter, Ownership, SeatEntitlement, placeholder,
+        FoundingOwner, OwnedSeat, Owner, OwnerFault, OwnerName, OwnerSeatShare, OwnersCharter,
+        Ownership, SeatEntitlement, extend_barred_keys, placeholder,
     },
     proposal::ProposedChange,
     registry_api::OwnerChange,
@@ -217,6 +217,7 @@ impl ProposedValidatorsBuilder<'_> {
                 fault_model,
                 ..old.charter.clone().unwrap_or_default()
             }),
+            governance: None,
         };
         next.check_quorum(self.observed.quorum_rule)
             .map_err(OwnershipCallRefusal::from)?;
@@ -368,21 +369,9 @@ impl ProposedValidatorsBuilder<'_> {
             .copied()
             .collect();
 
-        let Some(OwnersCharter {
-            barred_node_keys: barred,
-            ..
-        }) = &mut next.charter
-        else {
-            return;
-        };
-        for key in keys_to_bar {
-            let is_member = members.iter().any(|member| member.public_key == key);
-            if !barred.contains(&key) && !is_member {
-                barred.push(key);
-            }
+        if let Some(charter) = &mut next.charter {
+            let barred = std::mem::take(&mut charter.barred_node_keys);
+            charter.barred_node_keys = extend_barred_keys(barred, keys_to_bar.into_iter(), members);
         }
-
-        // If the list overflows, drop its oldest keys. The registry itself still refuses them.
-        barred.drain(..barred.len().saturating_sub(MAX_BARRED));
     }
 }

@@ -112,12 +112,12 @@ fn check_releases_support(
         |versions: &SupportedVersions| versions.newest_params_version < change.version();
     let mut nodes = outdated_validators(state, chain, is_too_old);
 
-    // Short signatures also concern nodes without a seat. After the change, a spare of an earlier
-    // release could not take a seat, and an observer could not follow the chain.
-    let enables_short_signatures = change
+    // The end of rollback also concerns nodes without a seat. After the change, a spare of an
+    // earlier release could not take a seat, and an observer could not follow the chain.
+    let ends_rollback = change
         .request()
-        .is_some_and(|request| request.new_values.enables_short_form_signing);
-    if enables_short_signatures {
+        .is_some_and(|request| request.new_values.ends_rollback());
+    if ends_rollback {
         let verdicts = state.liveness_verdicts(now);
         for node in state.nodes.all().values() {
             let record = &node.record;

@@ -174,10 +174,10 @@ fn current_seats(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> 
 fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingEpochChange> {
     let signed = chain.pending_epoch_record.as_ref()?;
 
-    // A record that changes parameters may wait for days, and must not hold up the replacement of
+    // A motion or a change of parameters may wait for days, and must not hold up the replacement of
     // failed validators. If another record takes force first, the change is signed again.
-    let is_params_record = signed.record.kind.params().is_some();
-    if is_params_record && chain.replaceable_at() <= now {
+    let may_wait_long = signed.record.kind.params().is_some() || signed.record.motion().is_some();
+    if may_wait_long && chain.replaceable_at() <= now {
         return None;
     }
 

@@ -235,7 +235,7 @@ pub struct ObservedCluster {
 }
 
 impl ObservedCluster {
-    /// Returns whether a proposal waits for the owners. Any record would void its approvals.
+    /// Returns whether a proposal waits for the owners, and any record would void its approvals.
     pub(crate) fn awaits_approval(&self) -> bool {
         self.owners
             .as_ref()
@@ -331,6 +331,8 @@ pub struct NodeOwners {
     pub has_unrecorded_revocations: bool,
     /// Whether the pending record waits for the owners, which may take days.
     pub change_awaits_owner_approval: bool,
+    /// Whether the owners approve motions, which outlast changes of the validators.
+    pub has_motions: bool,
     /// Whether the owners have appointed this registry, and no record says so yet.
     pub is_appointment_not_yet_on_chain: bool,
 }

@@ -5,11 +5,14 @@
 //! removes no seat, and starts no node.
 
 use super::{
-    members_after_swap,
+    has_failed, members_after_swap,
     observed::{Candidate, CandidateStage, NodeOwners, ObservedCluster, Seat},
     propose, ready_member,
 };
-use crate::types::plan::{Plan, PlanAction, PlanWaitReason, SeatChange};
+use crate::{
+    mutant,
+    types::plan::{Plan, PlanAction, PlanWaitReason, SeatChange},
+};
 
 /// Returns the candidates that a seat's owner has endorsed, those that have caught up first.
 pub(super) fn spares_for<'a>(
@@ -66,6 +69,17 @@ pub(super) fn plan_change(
     outgoing: &[&Seat],
     plan: &mut Plan,
 ) {
+    // A displaced motion gets its new record first, unless a failed validator can be replaced. An
+    // owner could otherwise block its own removal by one drain or revocation after another.
+    let can_heal = outgoing.iter().any(|seat| {
+        has_failed(seat) && spares_for(observed, seat).any(|spare| ready_member(spare).is_some())
+    });
+    let has_displaced_motion =
+        owners.has_motions && observed.governance_proposal_follow_up.is_some();
+    if has_displaced_motion && !can_heal && !mutant!(SwapsStarveMotion) {
+        return;
+    }
+
     // Skip the seats whose owner has no ready spare, so that they do not hold up the others.
     for seat in outgoing {
         if let Some(newcomer) = spares_for(observed, seat).find_map(ready_member) {

@@ -431,7 +431,7 @@ pub(super) fn build_record(
         RecordKind::Recovery
     };
     let (base_height, base) = prospect.assessment.base();
-    let draft = EpochRecord {
+    let mut draft = EpochRecord {
         number: Epoch(highest_used_number.0 + 1),
         kind,
         predecessor_hash: old_set.record_hash(),
@@ -448,6 +448,7 @@ pub(super) fn build_record(
             .endorsements
             .next_ownership(old_set, &prospect.new_members),
     };
+    draft.link_to_governance_of(old_set);
 
     let bytes = draft.size();
     if bytes > MAX_DRAFT_BYTES {

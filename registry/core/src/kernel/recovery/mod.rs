@@ -38,6 +38,7 @@ mod attempt;
 mod draft;
 mod lease;
 mod machine;
+mod missing_owners;
 mod operator;
 mod report;
 mod reported;
@@ -64,6 +65,7 @@ use crate::types::{
     reason::RegistryFenceReason, recovery_state::RecoveryBallotState,
 };
 
+pub(crate) use self::missing_owners::missing_owners;
 pub use self::{
     answers::RecoveryAnswerFault,
     machine::Recovery,

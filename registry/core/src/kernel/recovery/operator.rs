@@ -9,7 +9,9 @@ use axolotl_common::{
     registry_api::RecoverRequest,
 };
 
-use super::{KnownEpochs, RecoveryClusterView, RecoveryNodeView, machine::Recovery};
+use super::{
+    KnownEpochs, RecoveryClusterView, RecoveryNodeView, machine::Recovery, missing_owners,
+};
 use crate::types::{
     milestone::RecoveryMilestone,
     recovery_state::{RecoveryBallotState, RecoveryIntent, StoreProvenance},
@@ -84,10 +86,11 @@ impl Recovery {
                 .authorities
                 .accepts_loss(&epochs.chain, set, approvals)
             {
-                return Err(RecoveryRefusal::NotApproved {
+                let refusal = RecoveryRefusal::NotApproved {
                     epoch_in_force: in_force,
                     timeline_to_disown: None,
-                });
+                };
+                return Err(unless_owners_are_missing(cluster, refusal));
             }
             granted.ballot_state.data_loss_approvals =
                 valid_data_loss_approvals(epochs, set, approvals);
@@ -272,11 +275,12 @@ impl Recovery {
 
         let may_be_stuck = self.may_be_stuck_despite_survivors(cluster, set, &base_intent);
         if self.survivor_shortage(cluster, set).is_none() && !may_be_stuck {
-            return Err(RecoveryRefusal::RecoveryIsAutomatic {
+            let refusal = RecoveryRefusal::RecoveryIsAutomatic {
                 survivors,
                 validator_count: n,
                 required_survivors: needed,
-            });
+            };
+            return Err(unless_owners_are_missing(cluster, refusal));
         }
 
         // A forced recovery does not first check that it could be completed. It orders the
@@ -396,6 +400,14 @@ impl Recovery {
             milestone,
         }
     }
+}
+
+/// Returns `refusal`, unless it would suggest a recovery that cannot end without further owners.
+fn unless_owners_are_missing(
+    cluster: &RecoveryClusterView<'_>,
+    refusal: RecoveryRefusal,
+) -> RecoveryRefusal {
+    missing_owners(cluster).map_or(refusal, RecoveryRefusal::OwnersMissing)
 }
 
 /// Selects at most one valid approval of data loss for each offline key and each owner. With more

@@ -401,10 +401,12 @@ impl fmt::Display for RecoveryBlocker {
 }
 
 /// What an operator might do about a recovery that waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum RecoveryAdvice {
+    /// Call the owners that run no node, or found a successor chain.
+    OwnersMissing(crate::types::owner_refusal::MissingOwners),
     /// Bring validators back, or accept data loss.
     BringBack {
         /// The kind of deployment, which determines the commands in the advice.
@@ -432,6 +434,7 @@ impl fmt::Display for RecoveryAdvice {
                  continues without them, and may lose final blocks",
                 platform.start_advice()
             ),
+            Self::OwnersMissing(missing) => missing.fmt(f),
             Self::AddNodes => f.write_str(
                 "start any validator that is down, or start more nodes and approve them (on a chain with owners: endorse them); \
                  `plan` in GET /status says why the registry adds none",

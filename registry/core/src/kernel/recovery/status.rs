@@ -10,6 +10,7 @@ use axolotl_common::{
 use super::{
     RecoveryClusterView, RecoveryNodeView,
     machine::Recovery,
+    missing_owners,
     report::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
 };
 use crate::types::recovery_state::RecoveryIntent;
@@ -109,9 +110,10 @@ impl Recovery {
         reason: &RecoverySummary,
     ) {
         self.set_status(cluster, RecoveryPhase::Waiting, reason);
-        self.advise(RecoveryAdvice::BringBack {
+        let advice = RecoveryAdvice::BringBack {
             platform: cluster.platform,
-        });
+        };
+        self.advise(missing_owners(cluster).map_or(advice, RecoveryAdvice::OwnersMissing));
     }
 
     /// Shows unfit validators as the cause of the halt and advises a restore, if there are too few
@@ -211,7 +213,10 @@ impl Recovery {
             blocker,
             seal_refusals: self.current_vetoes(intent, set),
         };
-        if lacks_replacements && !cluster.expects_replacements {
+        if lacks_replacements && let Some(missing) = missing_owners(cluster) {
+            self.set_status(cluster, RecoveryPhase::Waiting, &summary);
+            self.advise(RecoveryAdvice::OwnersMissing(missing));
+        } else if lacks_replacements && !cluster.expects_replacements {
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(RecoveryAdvice::AddNodes);
         } else {

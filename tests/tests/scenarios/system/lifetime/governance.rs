@@ -104,7 +104,7 @@ async fn fail(site: &mut Site, unit: usize) -> anyhow::Result<()> {
     .map(drop)
 }
 
-/// Has an owner revoke a retired key. The record of that voids any proposal.
+/// Has an owner revoke a retired key. The record of that displaces any proposal.
 async fn revoke_retired(site: &Site) -> anyhow::Result<()> {
     let before = site.status().await?.epoch;
     site.shell
@@ -130,9 +130,13 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
         )
     };
     site.operate(&proposal).await?;
-    approve(site, 1..=dice.pick(&[1, 2])).await?;
+    let early_approvals = dice.pick(&[1, 2]);
+    approve(site, 1..=early_approvals).await?;
     match dice.below(5) {
-        0 => revoke_retired(site).await?,
+        0 => {
+            revoke_retired(site).await?;
+            reaches(site, GovernanceProposalState::Proposed, early_approvals).await?;
+        }
         1 => {
             site.cut_power().await?;
             site.start_stopped()?;
@@ -179,6 +183,10 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
     site.client.progresses().await?;
     site.start_stopped()?;
     carry(site).await?;
+    if adds_owner && dice.one_in(2) {
+        eventually("the parking", || site.operate("owners set-seats guest 0")).await?;
+        carry(site).await?;
+    }
     if adds_owner {
         eventually("the removal", || site.operate("owners remove guest")).await?;
         carry(site).await?;

@@ -100,14 +100,11 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     )
     .await?;
     revoke_retired(&site).await?;
-    let record = reaches(&site, IssuedAgain, 0).await?.record_hash;
+    let record = reaches(&site, Proposed, 2).await?.record_hash;
 
-    site.alerted(&["approve_again"]).await?;
-
-    // The approvals come late: one at a node, one offline, and one through a program.
+    // The last approval comes late, through a program. Another is repeated offline.
     let node4 = site.all(Kind::Node)[3];
     fail(&mut site, node4).await?;
-    approve(&site, [1]).await?;
     let offline = format!(
         r#"set -e; {REMOTE} owner changes --json >proposal.json
         unshare -n axolotl owner approve {record} --file proposal.json --key org2.key

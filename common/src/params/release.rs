@@ -1,0 +1,60 @@
+//! The oldest release that may run a chain. Raising it enables what older releases cannot read, and
+//! so ends the rollback to them.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::short_form::SHORT_FORM_VERSION;
+
+/// A release that a chain can require. A release cannot decode the name of a later one, so it
+/// stops at the genesis or the record that excludes it.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+    strum::Display,
+    strum::EnumString,
+    strum::FromRepr,
+    strum::VariantNames,
+)]
+#[borsh(use_discriminant = true)]
+#[repr(u8)]
+pub enum OldestRelease {
+    /// Enables compact storage. Release 0.6 does not know this parameter, so no genesis or record
+    /// names this value: `compactStorage` and short signatures stand for it.
+    #[serde(rename = "0.6")]
+    #[strum(serialize = "0.6")]
+    V0_6 = 6,
+    /// Also enables [motions](crate::owners::Motion).
+    #[serde(rename = "0.7")]
+    #[strum(serialize = "0.7")]
+    V0_7 = 7,
+}
+
+impl OldestRelease {
+    /// This release, which new chains require.
+    pub const NEWEST: Self = Self::V0_7;
+
+    /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that the release announces.
+    pub const fn params_version(self) -> u32 {
+        match self {
+            Self::V0_6 => SHORT_FORM_VERSION,
+            Self::V0_7 => 5,
+        }
+    }
+
+    /// Returns whether owners approve motions on a chain with this oldest release.
+    pub fn has_motions(oldest: Option<Self>) -> bool {
+        oldest >= Some(Self::V0_7)
+    }
+}

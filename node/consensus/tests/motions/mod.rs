@@ -1,0 +1,42 @@
+//! Votes on motions: see `sim/motions.rs` and `sim/motion_records.rs`.
+
+use crate::{
+    quorum_loss::run_all,
+    sim::{
+        motion_records,
+        motions::{Ending, vote},
+        seeds,
+    },
+};
+
+#[test]
+fn one_approval_from_each_owner_carries_a_motion_through_swaps_and_revocations() {
+    let (runs, tally) = run_all(24, |seed| vote(seed, Ending::Carried));
+    assert!(tally["records during votes"] >= 5 * runs, "{tally:?}");
+}
+
+#[test]
+fn a_withdrawal_becomes_final_although_revocations_compete_with_it() {
+    run_all(12, |seed| vote(seed, Ending::Withdrawn));
+}
+
+#[test]
+fn a_leader_with_a_slow_clock_does_not_carry_an_expired_motion() {
+    run_all(6, |seed| vote(seed, Ending::Expired));
+}
+
+#[test]
+fn a_registry_can_use_approvals_only_for_their_motion_and_only_once() {
+    let seeds = seeds(300);
+    let mut carried_count = 0;
+    for seed in &seeds {
+        carried_count += motion_records::run(*seed).unwrap_or_else(|violation| {
+            panic!("{violation:?}\nreplay with AXOLOTL_SIM_SEED={seed}")
+        });
+    }
+    println!(
+        "{carried_count} motions carried in {} histories",
+        seeds.len()
+    );
+    assert!(seeds.len() < 10 || carried_count >= seeds.len());
+}

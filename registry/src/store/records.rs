@@ -1,0 +1,112 @@
+//! The stored form of epoch records.
+//!
+//! The record that raises the chain's oldest release is stored from the moment when it is proposed,
+//! and stays there if it is withdrawn. An older release cannot read it, and must still open the
+//! store until the record is in force. So that release gets a stand-in, which changes nothing and
+//! has expired, and the real record lies in a field that it ignores.
+
+use axolotl_common::{Epoch, EpochRecord, SignedRecord, membership::RecordKind, owners::Ownership};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Store, StoreError,
+    backend::{Batch, Table},
+    decode,
+};
+
+/// A value of the table `records`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StoredRecord {
+    /// What every release reads: the record, or its stand-in.
+    #[serde(flatten)]
+    for_all_releases: SignedRecord,
+    /// The record, if the other field holds its stand-in.
+    #[serde(rename = "proposed", default, skip_serializing_if = "Option::is_none")]
+    hidden_record: Option<SignedRecord>,
+}
+
+impl StoredRecord {
+    fn new(signed: &SignedRecord, is_hidden: bool) -> Self {
+        Self {
+            for_all_releases: if is_hidden {
+                stand_in(signed)
+            } else {
+                signed.clone()
+            },
+            hidden_record: is_hidden.then(|| signed.clone()),
+        }
+    }
+
+    pub(super) fn number(&self) -> Epoch {
+        self.for_all_releases.record.number
+    }
+
+    pub(super) fn into_record(self) -> SignedRecord {
+        self.hidden_record.unwrap_or(self.for_all_releases)
+    }
+}
+
+/// Returns a record that only keeps the number of `signed` from being used again. Its signature
+/// does not fit, so no node accepts it.
+fn stand_in(signed: &SignedRecord) -> SignedRecord {
+    let real = &signed.record;
+    let ownership = real.ownership.as_deref().map(|ownership| Ownership {
+        governance: None,
+        ..ownership.clone()
+    });
+    let record = EpochRecord {
+        kind: RecordKind::Planned,
+        expiry_height: Some(real.base_height),
+        ownership: ownership.map(Box::new),
+        ..real.clone()
+    };
+    record.with_signature(signed.signature)
+}
+
+/// Returns the key of a record in its table.
+pub(super) fn key(number: Epoch) -> [u8; 8] {
+    number.0.to_be_bytes()
+}
+
+/// Adds a record to a batch. `in_force` is the epoch in force once the batch is written.
+pub(super) fn put(batch: &mut Batch, signed: &SignedRecord, in_force: Epoch) {
+    let number = signed.record.number;
+    let is_hidden = signed.record.enables_motions() && number != in_force;
+    batch.put(
+        Table::Records,
+        key(number),
+        &StoredRecord::new(signed, is_hidden),
+    );
+}
+
+/// Replaces a stored record by a copy with more signatures, and keeps it hidden if it was.
+pub(super) fn update(
+    batch: &mut Batch,
+    store: &Store,
+    signed: &SignedRecord,
+) -> Result<(), StoreError> {
+    let number = signed.record.number;
+    let is_hidden = hidden_record(store, number)?.is_some();
+    batch.put(
+        Table::Records,
+        key(number),
+        &StoredRecord::new(signed, is_hidden),
+    );
+    Ok(())
+}
+
+/// Replaces the stand-in of the record `in_force`, if it has one. Older releases then refuse the
+/// store, instead of misreading its records.
+pub(super) fn reveal(batch: &mut Batch, store: &Store, in_force: Epoch) -> Result<(), StoreError> {
+    if let Some(signed) = hidden_record(store, in_force)? {
+        put(batch, &signed, in_force);
+    }
+    Ok(())
+}
+
+fn hidden_record(store: &Store, number: Epoch) -> Result<Option<SignedRecord>, StoreError> {
+    let Some(bytes) = store.backend.get(Table::Records, &key(number))? else {
+        return Ok(None);
+    };
+    Ok(decode::<StoredRecord>("records", &bytes)?.hidden_record)
+}

@@ -1,0 +1,36 @@
+//! The part of an archive that `axolotl registry restore` needs. No block is read.
+
+use std::path::PathBuf;
+
+use axolotl_settings::{Role, Sources};
+
+use super::stored::{AccessArgs, Listed, plain_directory, url_of};
+use crate::registry::backup::{ArchivedRegistry, BackUpArgs, read_password};
+
+/// Opens the archive that the command names; `None` if it names a file.
+///
+/// # Errors
+/// When the archive or its password cannot be read, or it has no backup of the registry.
+pub fn archived_registry(
+    args: &BackUpArgs,
+    sources: &Sources,
+) -> anyhow::Result<Option<ArchivedRegistry>> {
+    let url = url_of(&args.file)?;
+    if plain_directory(&url).is_some() {
+        return Ok(None);
+    }
+
+    let credentials = sources.get(Role::Registry, "BACKUP_CREDENTIALS_FILE");
+    let access = AccessArgs {
+        password_file: Some(args.password_file.clone()),
+        credentials_file: credentials.map(|file| PathBuf::from(file.text)),
+    };
+    let password = read_password(args)?;
+    let listed = Listed::open(&url, &access, &password, sources)?;
+
+    Ok(Some(ArchivedRegistry {
+        backup: listed.archive.registry()?,
+        password,
+        write_genesis: Box::new(move |path| listed.genesis(path).map(drop)),
+    }))
+}
