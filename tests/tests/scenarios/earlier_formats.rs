@@ -118,3 +118,33 @@ async fn a_chain_with_a_charter_replays_and_its_appointment_holds() -> anyhow::R
     ensure!(head["timestamp"].as_u64() > Some(0), "{first}");
     Ok(())
 }
+
+/// Its owners raised the oldest release, withdrew a motion, and carried another across a swap.
+#[tokio::test]
+async fn a_chain_with_motions_replays() -> anyhow::Result<()> {
+    let home = tempfile::tempdir()?;
+    let kept = binaries::repository().join("tests/formats/owners/motions1-params5.tar.gz");
+    run(Command::new("tar").arg("-xzf").arg(kept).current_dir(&home)).await?;
+    // Without its state, the node executes every block, and checks each record again.
+    fs::remove_file(home.path().join("n1/state.redb"))?;
+
+    let summary = run(Command::new(binaries::axolotl()?)
+        .args([
+            "snapshot",
+            "dump",
+            "--json",
+            "--data-dir",
+            "n1",
+            "state.jsonl",
+        ])
+        .env_clear()
+        .current_dir(&home))
+    .await?;
+    let summary: Value = serde_json::from_slice(&summary)?;
+    let root = "0x31f6ca75c2b0a9cb5e8de4573951dddb730aabb415e698284b2e58c798bc072e";
+    ensure!(
+        summary["height"] == 20 && summary["state_root"] == root,
+        "{summary}"
+    );
+    Ok(())
+}
