@@ -32,6 +32,8 @@ RECIPIENT = "0x000000000000000000000000000000000000dEaD"
 PLAYBOOK_SECONDS, SETTLE_SECONDS, SEND_SECONDS = 1200, 120, 20
 # The longest that the chain may go without a receipt.
 MAX_GAP_SECONDS = 30
+# The same while the registry moves to another member.
+MAX_MOVE_GAP_SECONDS = 10
 REPACK = f"""dpkg-deb --raw-extract {PACKAGE} next
 echo next >>next/usr/bin/axolotl
 dpkg-deb -Znone --build next next.deb >/dev/null
@@ -99,7 +101,8 @@ class Member:
         return {name: int(number) for name, number in re.findall(r"(m\d): \{ansible_host: 10.0.0.(\d)", self.inventory.read_text())}
 
     def list(self, machines):
-        lines = "".join(f"    {name}: {{ansible_host: 10.0.0.{number}}}\n" for name, number in machines.items())
+        public = ", axolotl_public_address: 10.0.0.{0}" if self is BEHIND_NAT else ""
+        lines = "".join(f"    {name}: {{ansible_host: 10.0.0.{number}{public.format(number)}}}\n" for name, number in machines.items())
         self.inventory.write_text(re.sub(r"(    m\d: .*\n)+", lines, self.inventory.read_text()))
 
     def set(self, variable, value):
@@ -113,7 +116,7 @@ class Member:
         return self.shell(block("config") + script).stdout
 
     def play(self, playbook=None, says="", fails=False):
-        playbook = playbook or ("site.yml" if self is FOUNDER else "member.yml")
+        playbook = playbook or ("member.yml" if re.search("axolotl_registry_url|FOLLOW:", self.inventory.read_text()) else "site.yml")
         start = time.monotonic()
         done = self.shell(f"ansible-playbook -i hosts.yml {REPOSITORY}/deploy/ansible/{playbook} 2>&1", check=False)
         (self.home / "last.log").write_text(done.stdout)
@@ -141,7 +144,7 @@ class Member:
         """Returns the name of the machine that votes for this member."""
         voters = [node for node in status()["nodes"].values() if node["voting"] and node.get("owner") == self.name]
         assert len(voters) == 1, voters
-        return next(name for name, number in self.machines.items() if voters[0]["address"] == f"10.0.0.{number}")
+        return next(name for name, number in self.machines.items() if voters[0]["address"].endswith(f".{number}"))
 
     def has_receipts(self, receipts):
         machine = min(self.machines.values())
@@ -153,10 +156,22 @@ class Member:
 
 FOUNDER, ORG2, ORG3, ORG4, ORG5, READER = map(Member, ("org1", "org2", "org3", "org4", "org5", "reader"))
 FOUNDING = [FOUNDER, ORG2, ORG3, ORG4]
+BEHIND_NAT = ORG3
+
+
+def operator():
+    """Returns the member that has taken over the registry last, or else the founder."""
+    return next((member for member in (ORG3, ORG2) if (member.site / "admin_token").exists()), FOUNDER)
 
 
 def status():
-    return json.loads(FOUNDER.axolotl("axolotl status --json"))
+    return json.loads(operator().axolotl("axolotl status --json"))
+
+
+def other_members():
+    """Returns the present owners besides the founder."""
+    names = [owner["name"] for owner in status()["owners"]]
+    return [member for member in (ORG2, ORG3, ORG4, ORG5) if member.name in names]
 
 
 def settle(*members):
@@ -182,8 +197,10 @@ def approve(members):
 
 
 @contextmanager
-def transfers(members):
-    """Each member sends through its gateways in turn. Afterwards all must have every receipt, and no quorum may have been recovered."""
+def transfers(members, max_gap=MAX_GAP_SECONDS, recoveries=0):
+    """Each member sends through its gateways in turn. Afterwards all must have every receipt, and so many quorums were recovered."""
+    count_recoveries = lambda: members[-1].axolotl("axolotl owner history --json").count('"recovery"')  # noqa: E731
+    recoveries += count_recoveries()
     receipts, times, is_done = [], [time.monotonic()], threading.Event()
 
     def send(member, account):
@@ -207,19 +224,25 @@ def transfers(members):
         for sender in senders:
             sender.join()
     gap = max(later - earlier for earlier, later in pairwise(sorted(times)))
-    assert receipts and gap < MAX_GAP_SECONDS, f"{len(receipts)} receipts, and none for {gap:.1f} s"
+    assert receipts and gap < max_gap, f"{len(receipts)} receipts, and none for {gap:.1f} s"
     at_once(lambda member: member.has_receipts(receipts), members)
-    assert '"recovery"' not in FOUNDER.axolotl("axolotl owner history --json")
+    assert count_recoveries() == recoveries
     print(f"  {len(receipts)} receipts, none lost; longest gap {gap:.1f} s", flush=True)
 
 
 def introduce():
+    bed("nat", 6, 7)
     for member, machines in zip(FOUNDING, ([1, 2, 3], [4, 5], [6, 7], [8, 9])):
         member.create(machines)
     FOUNDER.set("axolotl_registry_url", "")
     FOUNDER.set("axolotl_backup_url", "/mnt/backup/chain")
     FOUNDER.play("member.yml", says="The founder runs site.yml", fails=True)
-    at_once(lambda member: member.play(says="owner.txt"), FOUNDING)
+    ORG2.set("axolotl_certificat_days", "30")
+    ORG2.set("axolotl_node_settings", " ")
+    outputs = at_once(lambda member: member.play(says="owner.txt"), FOUNDING)
+    assert ["has no effect" in " ".join(output.split()) for output in outputs] == [False, True, False, False], outputs[1]
+    assert "Did you mean axolotl_certificate_days?" in " ".join(outputs[1].split())
+    ORG2.set("axolotl_certificat_days", "")
     for member in FOUNDING[1:]:
         shutil.copy(member.site / "owner.txt", FOUNDER.home / f"{member.name}.txt")
 
@@ -228,7 +251,7 @@ def form():
     """The members start their validators one after another, and no run waits for the next."""
     FOUNDER.shell("rm -f chain.json; " + re.sub(r"--fund \S+", "--dev", block("template")))
     FOUNDER.set("axolotl_genesis", "chain.json")
-    FOUNDER.play(says=re.search(r"axolotl_registry_url: \S+", block("inventory"))[0])
+    assert "ERROR" not in FOUNDER.play(says=re.search(r"axolotl_registry_url: \S+", block("inventory"))[0])
     for member in FOUNDING[1:]:
         shutil.copy(FOUNDER.site / "registry-ca.pem", member.home)
         member.set("axolotl_registry_ca", "registry-ca.pem")
@@ -303,6 +326,7 @@ def lose():
         until("the spare to vote", lambda: ORG3.validator() == spare)
         print(f"  the spare votes after {time.monotonic() - start:.0f} s", flush=True)
         bed("boot", ORG3.machines[lost])
+        bed("nat", ORG3.machines[lost])
         ORG3.play(f"reboot.yml --limit {spare}", says="no spare is ready", fails=True)
         ORG3.play(says=f"{lost} runs node")
         settle(*FOUNDING)
@@ -320,6 +344,32 @@ def founder():
         FOUNDER.play(f"reboot.yml --limit {FOUNDER.validator()}")
         FOUNDER.play("rotate.yml")
         settle(*FOUNDING)
+
+
+def rotate():
+    """A member replaces its CA, its tokens and its node keys."""
+    secrets = {name: (ORG4.site / name).read_text() for name in ("site-ca.pem", "node_token", "read_token", "rpc_token")}
+    keys = set(json.loads((ORG4.site / "site.json").read_text())["node_keys"])
+    with transfers(FOUNDING[:3]):
+        ORG4.play("rotate.yml", says="are still valid")
+        ORG4.play("rotate.yml -e end_old_secrets=true", says="have ended")
+        settle(*FOUNDING)
+    assert all((ORG4.site / name).read_text() != old for name, old in secrets.items())
+    assert not any((ORG4.site / name).exists() for name in ("admin_token", "backup.pass"))
+    until("the revocations", lambda: all(key in revoked() for key in keys))
+    sees_its_site(ORG4)
+
+
+def restore():
+    """The founder's site is lost. The founder restores the registry from its backup, and gets its seat back."""
+    members = other_members()
+    with transfers(members, MAX_MOVE_GAP_SECONDS):
+        wipe(*FOUNDER.machines.values())
+        FOUNDER.play("restore.yml", says="add -e old_site_is_off=true", fails=True)
+        FOUNDER.play("restore.yml -e old_site_is_off=true", says="registry take-over")
+        until("the takeover", lambda: FOUNDER.axolotl(block("take over")))
+        FOUNDER.play()
+        settle(FOUNDER, *members)
 
 
 def leave():
@@ -377,32 +427,82 @@ def join():
         ORG5.play(says=", a validator")
 
 
-def appoint():
-    """The founder's site is lost. The others appoint a registry on the operator's computer, and point their machines at it."""
-    members, registry = [ORG2, ORG3, ORG5], Member("registry")
-    bed("destroy", *FOUNDER.machines.values())
-    registry.home.mkdir()
-    key = registry.shell("axolotl authority new-key new.key --json | jq -r .public_key").stdout.strip()
-    for member in members:
-        member.axolotl(f"axolotl owner appoint {key} --key owner.key --genesis hosts.site/genesis.json --file ../registry/appointment.json")
-    # It ends with the bed.
-    registry.shell(
-        """axolotl registry adopt --genesis ../org2/hosts.site/genesis.json --authority-key new.key --appointment appointment.json
-        TLS_PORT=9443 RUNTIME=none setsid --fork axolotl registry serve >log 2>&1"""
-    )
-    until("the registry", lambda: registry.shell("axolotl status --json"))
-    for member in members:
-        shutil.copy(registry.home / "registry-data/ca.pem", member.home / "registry-ca.pem")
-        member.set("axolotl_registry_url", "https://10.0.0.254:9443")
-        member.shell(block("stop"))
-        member.play()
-    until("the takeover", lambda: registry.shell("axolotl registry take-over"))
-    ORG3.play("reboot.yml")
-    receipt = ORG2.send(min(ORG2.machines.values()), 9)
-    ORG5.has_receipts([receipt])
+def node_starts(members):
+    return [on(machine, "cat /var/lib/axolotl/node-1/incarnation") for member in members for machine in member.machines.values()]
 
 
-STAGES = {stage.__name__: stage for stage in (introduce, form, finish, secrets, backup, restart, lose, founder, leave, replace, follow, join, appoint)}
+def become_operator(member, machine, backup):
+    """Turns a member's inventory into that of a site with a registry, and gives it a third machine."""
+    bed("boot", machine)
+    if member is BEHIND_NAT:
+        bed("nat", machine)
+    member.list(member.machines | {f"m{max(int(name[1:]) for name in member.machines) + 1}": machine})
+    for variable, value in {"axolotl_registry_url": "", "axolotl_registry_ca": "", "axolotl_backup_url": backup}.items():
+        member.set(variable, value)
+
+
+def appoint_key(member, owners):
+    """Has the owners appoint a new key of this member, and names both in its inventory."""
+    key = member.shell(block("authority key")).stdout.strip()
+    for owner in owners:
+        owner.axolotl(f"KEY={key}\n" + block("appoint").replace("appointment.json", f"../{member.name}/appointment.json"))
+    member.set("axolotl_appointment", "appointment.json")
+    member.set("axolotl_authority_key", "authority.key")
+
+
+def switch(members, output, new_operator):
+    """Points members at the registry whose first run printed `output`. No node is restarted."""
+    starts = node_starts(members)
+    for member in members:
+        shutil.copy(new_operator.site / "registry-ca.pem", member.home)
+        member.set("axolotl_registry_url", re.search(r"axolotl_registry_url: ([^\s\"]+)", output)[1])
+    at_once(lambda member: member.play(says="The nodes now call the registry"), members)
+    assert node_starts(members) == starts
+
+
+def outlive():
+    """The founder's site is destroyed, and the chain needs every other vote. Org2 takes over the registry, which then recovers a quorum."""
+    members = other_members()
+    with transfers(members, MAX_MOVE_GAP_SECONDS):
+        bed("destroy", *FOUNDER.machines.values())
+        appoint_key(ORG2, members)
+        become_operator(ORG2, 1, "/mnt/backup/org2")
+        switch(members[1:], ORG2.play(says="registry take-over"), ORG2)
+        until("the takeover", lambda: ORG2.axolotl(block("take over")))
+        ORG2.play(says="To administer the chain")
+    assert len(status()["replicas"]) == 3 and status()["archive"]["height"]
+
+    with transfers([ORG2, members[-1]], recoveries=1):
+        lost = ORG3.validator()
+        (spare,) = set(ORG3.machines) - {lost}
+        bed("destroy", ORG3.machines[lost])
+        until("the spare to vote", lambda: ORG3.validator() == spare)
+    bed("boot", ORG3.machines[lost])
+    bed("nat", ORG3.machines[lost])
+    ORG3.play()
+
+
+def inherit():
+    """Org2's registry ends. The member behind NAT restores it from org2's backup, and is told what remains."""
+    members = other_members()
+    last = members[-1]
+    for machine in ORG2.machines.values():
+        on(machine, "systemctl disable --now axolotl-registry axolotl-etcd 2>&1")
+    shutil.copy(ORG2.site / "backup.pass", ORG3.site)
+    become_operator(ORG3, 2, "/mnt/backup/org2")
+    output = ORG3.play("restore.yml -e old_site_is_off=true", says="registry take-over")
+    switch([last], output, ORG3)
+
+    # Org2's inventory describes a registry, so its nodes are pointed at the new one by hand.
+    url = re.search(r"axolotl_registry_url: ([^\s\"]+)", output)[1]
+    for machine in ORG2.machines.values():
+        on(machine, f"""sed -i 's|^registry_url = .*|registry_url = "{url}"|' /etc/axolotl/node/axolotl.toml""")
+    until("the takeover", lambda: ORG3.axolotl(block("take over")))
+    ORG3.play(says="the former operator knows the authority key")
+
+
+STAGES = (introduce, form, finish, secrets, backup, restart, lose, founder, rotate, restore, leave, replace, follow, join, outlive, inherit)
+STAGES = {stage.__name__: stage for stage in STAGES}
 
 
 def main(package, *names):

@@ -17,6 +17,7 @@ Usage: ./tests/machines/machines.sh COMMAND
   up [COUNT]           make the bed and boot machines 1 to COUNT (default: 3)
   boot K...            boot bare machines, 1 to 9; machine K is mK at 10.0.0.K
   destroy K...         cut their links and their power, and delete their disks
+  nat K...             move running machines behind NAT: K then has 192.168.7.K, and others reach it only at 10.0.0.K
   off K                cut a machine's link and power; its disk stays
   on K                 switch it on again
   run K COMMAND...     run a program as root on a machine
@@ -184,6 +185,7 @@ assemble() { # K
     tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
     install -m 600 "$bed/host_key" "$root/etc/ssh/ssh_host_ed25519_key"
     install -D -m 600 "$bed/user_key.pub" "$root$root_home/.ssh/authorized_keys"
+    unhide "$1"
     ip netns add "m$1"
     ip link add "port$1" master lan up type veth peer name eth0 address "02:00:00:00:00:0$1" netns "m$1"
     ip -n "m$1" address add "10.0.0.$1/24" dev eth0
@@ -231,6 +233,35 @@ dismantle() { # K...
     done
 }
 
+# In the bed. As in many private networks, machines behind this NAT cannot reach each other's public addresses.
+hide() { # K...
+    local k
+    if ! ip link show private >/dev/null 2>&1; then
+        ip link add private up type bridge
+        ip address add 192.168.7.254/24 dev private
+        echo 1 >/proc/sys/net/ipv4/ip_forward
+        iptables -w -A FORWARD -i lan -o private -m conntrack ! --ctstate DNAT,SNAT -j DROP
+    fi
+    for k; do
+        ip link set "port$k" master private
+        ip -n "m$k" address flush dev eth0
+        ip -n "m$k" address add "192.168.7.$k/24" dev eth0
+        ip -n "m$k" route add default via 192.168.7.254
+        ip address replace "10.0.0.$k/32" dev lan
+        iptables -w -t nat -A PREROUTING -i lan -d "10.0.0.$k" -j DNAT --to-destination "192.168.7.$k"
+        iptables -w -t nat -A OUTPUT -d "10.0.0.$k" -j DNAT --to-destination "192.168.7.$k"
+        iptables -w -t nat -A POSTROUTING -o lan -s "192.168.7.$k" -j SNAT --to-source "10.0.0.$k"
+    done
+}
+
+# In the bed. Lets a machine that was behind NAT return without it.
+unhide() { # K
+    ip address delete "10.0.0.$1/32" dev lan 2>/dev/null || return 0
+    iptables -w -t nat -D PREROUTING -i lan -d "10.0.0.$1" -j DNAT --to-destination "192.168.7.$1"
+    iptables -w -t nat -D OUTPUT -d "10.0.0.$1" -j DNAT --to-destination "192.168.7.$1"
+    iptables -w -t nat -D POSTROUTING -o lan -s "192.168.7.$1" -j SNAT --to-source "10.0.0.$1"
+}
+
 # In the bed.
 switch_off() { # K
     ip link set "port$1" down
@@ -254,7 +285,7 @@ if [[ ${1:-} == -h || ${1:-} == --help ]]; then
     exit 0
 fi
 ((EUID == 0)) || die "namespaces and mounts need root: run this as root"
-if [[ ${1:-} == boot || ${1:-} == destroy ]]; then
+if [[ ${1:-} == boot || ${1:-} == destroy || ${1:-} == nat ]]; then
     [[ ${*:2} =~ ^[1-9](\ [1-9])*$ ]] || die "$1: expected numbers of machines, 1 to 9"
 fi
 case ${1:-} in
@@ -265,6 +296,7 @@ fetch)
 up) up "${2:-3}" ;;
 boot) boot "${@:2}" ;;
 destroy) in_bed "$self" internal dismantle "${@:2}" ;;
+nat) in_bed "$self" internal hide "${@:2}" ;;
 off) in_bed "$self" internal switch_off "${2:?which machine?}" ;;
 on)
     in_bed "$self" internal switch_on "${2:?which machine?}"

@@ -111,6 +111,8 @@ def plan(machines, **wanted):
         "given": [],
         "followed": "",
         "copies_owner_key": False,
+        "is_rotating": False,
+        "registry_ca": "",
     }
     return FILTERS["axolotl_plan"](machines, usual | wanted)
 
@@ -382,7 +384,11 @@ FOLLOWERS = {"settings": ["FOLLOW", "GENESIS_HASH"], "followed": "0x" + "a" * 64
 
 def members(*numbers):
     running = ["axolotl-gateway", "axolotl-node@1"]
-    return [worker(n, running=running, nodes=[node(n, 1)], record=MEMBER["record"], fingerprints={}) for n in numbers]
+    return [worker(n, running=running, enabled=running, nodes=[node(n, 1)], record=MEMBER["record"], fingerprints={}) for n in numbers]
+
+
+def pem(*bodies):
+    return "".join(f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n" for body in bodies)
 
 
 class Consortium(PlanCase):
@@ -402,7 +408,7 @@ class Consortium(PlanCase):
         self.refuses(first_run(three(bare), owner="org1", given=[*OWNED, "axolotl_genesis"], genesis=MISSING), "template is missing")
 
     def test_a_member_needs_no_etcd_for_any_run(self):
-        for action in ("deploy", "reboot", "upgrade"):
+        for action in ("deploy", "reboot", "upgrade", "rotate"):
             self.accepts(plan(members(1, 2), **MEMBER, action=action))
         self.accepts(plan([*members(2), bare(3)], **MEMBER, retiring="m1"))
 
@@ -413,7 +419,7 @@ class Consortium(PlanCase):
         self.refuses(plan([*members(2), bare(3)], **MEMBER), "m1 has an endorsed node")
 
     def test_a_forgotten_variable_changes_no_kind(self):
-        for action, record in product(("deploy", "reboot", "restore"), (MEMBER["record"], {})):
+        for action, record in product(("deploy", "reboot"), (MEMBER["record"], {})):
             found = plan(members(1, 2, 3), **MEMBER | {"registry_url": "", "record": record}, action=action)
             self.refuses(found, "run a member's validator.* describes a site")
             self.assertEqual(found["refreshable"], [])
@@ -433,14 +439,55 @@ class Consortium(PlanCase):
             ({"copies_owner_key": True}, "must never reach a machine"),
             ({"registry_url": "https://a:9443,http://b:9090"}, "expected https"),
             ({"registry_url": ["https://a:9443"]}, "expected https"),
-            ({"action": "rotate"}, "rotate.yml does not run"),
-            ({"action": "restore"}, "restore.yml does not run"),
+            ({"action": "restore"}, "restore.yml rebuilds a registry"),
+            ({"given": [*MEMBER["given"], "axolotl_appointment"]}, "axolotl_appointment has no effect"),
             ({"action": "reboot", "record": {"kind": "member"}}, "has not formed"),
         ):
             self.refuses(plan(members(1, 2), **MEMBER | wanted), pattern)
 
+    def test_a_member_takes_over_the_registry_from_an_appointment(self):
+        appointed = MEMBER | {"registry_url": "", "given": [*OWNED, "axolotl_appointment", "axolotl_authority_key"]}
+        found = plan([*members(1, 2), bare(3)], **appointed)
+        self.accepts(found, kind="site", adopts_chain=True, was_member=True, replicas=["m1", "m2", "m3"], inherited={})
+        self.assertEqual(found["machines"]["m1"]["zone"], "org2.m1")
+
+        self.refuses(plan([*members(1, 2), bare(3)], **appointed | {"given": [*OWNED, "axolotl_appointment"]}), "needs the appointed key")
+        self.refuses(plan([*members(1, 2), bare(3)], **appointed | {"is_rotating": True}), "rotation is under way")
+
+    def test_a_member_takes_over_the_registry_from_a_backup(self):
+        restoring = MEMBER | {"registry_url": "", "given": OWNED, "action": "restore"}
+        self.refuses(plan([*members(1, 2), bare(3)], **restoring), "Name the registry's backup")
+        self.accepts(plan([*members(1, 2), bare(3)], **restoring, backup_url="s3://old"), adopts_chain=False, inherited={"rotation": 0})
+
+    def test_a_member_switches_when_the_url_changes_or_a_trusted_ca_goes(self):
+        for url, cas, expected in (
+            (MEMBER["registry_url"], pem("old"), False),
+            (MEMBER["registry_url"], pem("old", "new").replace("\n", "\r\n"), False),
+            (MEMBER["registry_url"], pem("new"), True),
+            ("https://10.0.0.8:9443", pem("old"), True),
+        ):
+            machines = [machine | {"registry_url": MEMBER["registry_url"], "registry_ca": pem("old")} for machine in members(1, 2)]
+            found = plan(machines, **MEMBER | {"registry_url": url, "registry_ca": cas})
+            self.assertEqual(found["machines"]["m1"]["switches_registry"], expected, (url, cas))
+
+    def test_machines_behind_nat_name_their_public_addresses(self):
+        def founder(*addresses):
+            machines = [bare(number, public_address=address) for number, address in enumerate(addresses, 1)]
+            return first_run(machines, owner="org1", given=[*OWNED, "axolotl_genesis"])
+
+        url = "https://203.0.113.1:9443,https://m2.example.org:9443,https://10.0.0.3:9443"
+        self.accepts(founder("203.0.113.1", "m2.example.org", ""), public_registry_url=url)
+        self.refuses(founder("203.0.113.1", "203.0.113.1", ""), "same axolotl_public_address")
+        self.refuses(founder("203.0.113.1:50051", "", ""), "m1: axolotl_public_address: expected")
+
+    def test_misspelt_variables_are_named(self):
+        misspelt = runpy.run_path(str(PLUGIN.parents[1] / "lib/axolotl_site/variables.py"))["misspelt"]
+        given = ["axolotl_owner", "axolotl_onwer", "axolotol_owner", "AXOLOTL-OWNER", "axolotl_zzz", "ansible_host"]
+        warnings = list(misspelt(given, ["axolotl_owner", "axolotl_package"]))
+        self.assertEqual([warning.split()[5] for warning in warnings], ["AXOLOTL-OWNER,", "axolotl_onwer,", "axolotl_zzz,", "axolotol_owner,"])
+        self.assertEqual([warning.endswith("Did you mean axolotl_owner?") for warning in warnings], [True, True, False, True])
+
     def test_what_a_founder_cannot_do(self):
-        self.refuses(plan(three(replica), owner="org1", given=OWNED, action="restore"), "cannot restart a chain that has owners")
         self.refuses(plan(three(replica), owner="org1", given=[*OWNED, "axolotl_offline_keys"]), "do not sign with them")
 
     def test_followers_need_one_machine_and_no_peer_port(self):

@@ -23,14 +23,29 @@ AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
 # The gateway may restrict methods, and the machine's first node may be syncing.
 ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
 POLL_SECONDS = 1
+# The checks that fail while another member is down. Only that member can repair it.
+MEMBER_DOWN_CODES = ("seat_waits", "seats_missing", "nodes_missing", "spares_missing", "zone_at_risk", "history_copies_low")
 # A maintenance needs every validator's heartbeat since its latest request, so it is cut short only to collect approvals.
 APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
-def is_healthy_enough(status: Json) -> bool:
+def is_healthy_enough(status: Json, owner: str = "") -> bool:
     """This run may be what repairs certificates, backup or signer, and old blocks can take hours. Earlier releases list no checks."""
+    tolerated: tuple[str, ...] = ("certificate_", "backup_", "history_restoring", "signer_limited")
+    if owner and is_only_another_member_down(status, owner):
+        tolerated += MEMBER_DOWN_CODES
     codes = [check["code"] for check in status.get("failed_checks", [])]
-    return bool(codes) and all(code.startswith(("certificate_", "backup_", "history_restoring", "signer_limited")) for code in codes)
+    return bool(codes) and all(code.startswith(tolerated) for code in codes)
+
+
+def is_only_another_member_down(status: Json, owner: str) -> bool:
+    """Whether another owner's validator is down, while this owner has its validators and a spare. A maintenance then costs no vote."""
+    share = next((share for share in status.get("owners", []) if share["name"] == owner), None)
+    if not share:
+        return False
+    voters = [node.get("owner") for node in status["nodes"].values() if node["voting"]]
+    is_whole = voters.count(owner) == share["seats"] and share["spares"] > 0
+    return bool(is_whole and len(voters) < sum(share["seats"] for share in status["owners"]))
 
 
 def is_archived(status: Json, height: Any) -> bool:
@@ -85,7 +100,7 @@ class ActionModule(Action):
             result = self.command([*line, "--timeout", wait] if arguments.get("waits") else line)
             answer, is_done = json.loads(result.get("stdout") or "{}"), result.get("rc") == 0
             if goal == "healthy":
-                is_done = is_done or is_healthy_enough(answer)
+                is_done = is_done or is_healthy_enough(answer, self.variable("axolotl_owner"))
             elif goal:
                 is_done = is_done and GOALS[goal](answer, arguments.get("subject"))
             if is_done:

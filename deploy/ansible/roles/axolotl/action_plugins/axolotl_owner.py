@@ -1,5 +1,6 @@
 """Acts as the owner of the site's seats, by one `step`."""
 
+import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -9,6 +10,8 @@ sys.path.append(str(Path(__file__).parents[1] / "lib"))
 
 from axolotl_site import Json, SiteError, owners
 from axolotl_site.action import Action
+from axolotl_site.directory import decoded
+from axolotl_site.layout import file
 from axolotl_site.offline import Key
 
 
@@ -18,14 +21,15 @@ class ActionModule(Action):
         match arguments["step"]:
             case "check":
                 self.check()
+                return {"appointed": self.appointed_key()}
+            case "hand_over":
+                return self.hand_over(arguments["directory"])
             case "introduce":
                 self.site.save("owner.txt", self.introduction(), 0o644)
             case "endorse":
                 return self.endorse(arguments["new"])
             case "revoke":
-                for key in arguments["keys"]:
-                    self.submit(self.site.path / "genesis.json", ["revoke", key])
-                return {"changed": True}
+                return self.revoke(arguments["keys"])
             case unknown:
                 raise ValueError(unknown)
         return {}
@@ -35,6 +39,30 @@ class ActionModule(Action):
 
     def read(self, name: str) -> str:
         return self.site.read(Path(self.local[name])).decode("utf-8-sig", errors="replace")
+
+    def appointment(self) -> str:
+        return decoded(self.site.read(Path(self.local["appointment"])))
+
+    def appointed_key(self) -> str:
+        """Returns the key that the inventory's appointment names, if it has one."""
+        if not self.variable("axolotl_appointment"):
+            return ""
+        appointed = owners.appointed_key(self.appointment())
+        if entry := self.variable("axolotl_authority_key"):
+            key = Key.open(entry, Path(self.variables["inventory_dir"]), self.decrypted, "axolotl_authority_key")
+            if key.public != appointed:
+                raise SiteError(f"axolotl_appointment appoints {appointed}, but axolotl_authority_key is the key of {key.public}.")
+        return appointed
+
+    def hand_over(self, directory: str) -> Json:
+        """Gives a replica the appointment, with the appointed key unless an external signer has it."""
+        if not self.site.has("genesis.json"):
+            raise SiteError(f"Put the chain's genesis into {self.site.path}/genesis.json. Every member's site directory has it.")
+        contents: dict[str, str | bytes] = {"appointment": self.appointment(), "genesis.json": self.site.text("genesis.json")}
+        if self.variable("axolotl_authority_key"):
+            contents["authority_key"] = self.site.read(Path(self.local["authority_key"]))
+        files = [file(f"{directory}/{name}", content, "axolotl", "0600") for name, content in contents.items()]
+        return self.module("axolotl_write", {"files": files})
 
     def introduction(self) -> str:
         nodes = self.variable("axolotl_surveys")[self.plan["first"]]["nodes"]
@@ -71,16 +99,36 @@ class ActionModule(Action):
         elif not is_known:
             self.site.save(genesis.name, self.fetch(self.variables["ansible_facts"]["axolotl"]["genesis"]).decode(), 0o644)
         found = self.checked_hash(genesis)
+
+        # These come first. A new registry would accept a revoked node's old endorsement, which anybody may submit.
+        for revocation in self.own_revocations():
+            self.submit(json.dumps(revocation), "take an earlier revocation")
+
         for name, survey in surveys.items():
             for node in survey["nodes"]:
                 # The signature does not cover the label, which the registry assigns.
-                self.submit(genesis, ["endorse", f"node1,{node['public_key']},{node['volume_id']}"], f" of {name}")
+                endorsement = owners.sign(self.key(), genesis, ["endorse", f"node1,{node['public_key']},{node['volume_id']}"])
+                self.submit(endorsement, f"endorse the node of {name}")
         return {"genesis_hash": found, "changed": bool(new)}
 
-    def submit(self, genesis: Path, decision: Sequence[str], whose: str = "") -> None:
+    def own_revocations(self) -> list[Json]:
+        """Returns the recorded revocations by the present owner key. Those of an earlier key ended with its endorsements."""
+        public = self.key().public
+        return [signed for signed in self.site.record.get("revocations", []) if signed["revoke"]["owner"] == public]
+
+    def revoke(self, keys: Sequence[str]) -> Json:
+        """Returns all `revocations`, for the record."""
+        revocations = self.own_revocations()
+        for key in keys:
+            signed = owners.sign(self.key(), self.site.path / "genesis.json", ["revoke", key])
+            self.submit(signed, "revoke the node")
+            revocations.append(json.loads(signed))
+        return {"changed": True, "revocations": revocations}
+
+    def submit(self, signed: str, purpose: str) -> None:
         """The machine sends it, because this computer need not reach the registry."""
         url = self.variable("axolotl_registry_url")
         registry = ["--registry", url, "--ca", "/etc/axolotl/site/registry-ca.pem"] if url else ["--config", "/etc/axolotl/site/axolotl.toml"]
-        result = self.command_with_file(["axolotl", "owner", "submit", *registry], owners.sign(self.key(), genesis, decision))
+        result = self.command_with_file(["axolotl", "owner", "submit", *registry], signed)
         if result.get("rc") != 0:
-            raise SiteError(f"The registry did not {decision[0]} the node{whose}: {result.get('stderr') or result.get('msg')}")
+            raise SiteError(f"The registry did not {purpose}: {result.get('stderr') or result.get('msg')}")

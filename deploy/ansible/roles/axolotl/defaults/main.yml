@@ -14,6 +14,8 @@ axolotl_owner: ""
 axolotl_owner_key: ""
 axolotl_registry_url: ""
 axolotl_registry_ca: ""
+axolotl_appointment: ""
+axolotl_authority_key: ""
 axolotl_certificate_days: 365
 axolotl_renew_days: 90
 axolotl_timeout: 600

@@ -10,9 +10,11 @@ trap 'systemctl start axolotl-registry; rm -rf "$handed"' EXIT
 cd /
 systemctl stop axolotl-registry
 sleep "$delay"
+# An external signer has no key file.
+[ ! -e "$handed/authority_key" ] || set -- "$@" --authority-key "$handed/authority_key"
 # The first replica may still be changing the store, and the lease of a dead one takes seconds to end.
 for _ in 1 2 3 4; do
-    if said=$("$@" --authority-key "$handed/authority_key" --appointment "$handed/appointment" 2>&1); then
+    if said=$("$@" --appointment "$handed/appointment" 2>&1); then
         exit 0
     fi
     sleep 2

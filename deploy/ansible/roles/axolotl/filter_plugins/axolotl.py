@@ -23,6 +23,7 @@ MAX_SKEW_SECONDS = 5
 SYSTEMS = {"debian": 12, "ubuntu": 24}
 ZONE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 OWNER = re.compile(r"[a-z][a-z0-9-]{0,31}")
+HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
 GENESIS_HASH = re.compile(r"0x[0-9a-f]{64}")
 # What an inventory deploys, and what makes it so.
 KINDS = {
@@ -31,7 +32,10 @@ KINDS = {
     "followers": "followers (FOLLOW)",
 }
 # The variables that have no effect on a kind.
-OF_REGISTRY = {"axolotl_offline_keys", "axolotl_backup_url", "axolotl_backup_credentials", "axolotl_alert_webhook_url", "axolotl_registry_settings"}
+OF_REGISTRY = {
+    *("axolotl_offline_keys", "axolotl_backup_url", "axolotl_backup_credentials", "axolotl_alert_webhook_url", "axolotl_registry_settings"),
+    *("axolotl_appointment", "axolotl_authority_key"),
+}
 UNUSED = {
     "site": {"axolotl_registry_ca"},
     "member": OF_REGISTRY,
@@ -45,6 +49,8 @@ RESERVED_SETTINGS = {
 }
 # With these, a service would go on using a secret that rotate.yml reports as replaced.
 UNROTATED_SETTINGS = {"BACKUP_PASSWORD_FILE", "JOIN_TOKEN_FILE", "STORE_CA_FILE", "STORE_CERT_FILE", "STORE_KEY_FILE"}
+# Stands for the machine of a node key, if a restore went on without that machine.
+LOST = ""
 WIPE = "Reinstall it, or stop its services and move /var/lib/axolotl and /etc/axolotl away."
 
 
@@ -52,10 +58,15 @@ def node_ports(slot: int) -> dict[str, int]:
     return {"PORT": 50050 + slot, "HTTP_PORT": 8079 + slot, "RPC_PORT": 8545 + slot}
 
 
+def certificates_in(pem: str) -> set[str]:
+    """Ignores line ends, and any text around the certificates."""
+    blocks = (block.rpartition("-----BEGIN CERTIFICATE-----")[2] for block in pem.split("-----END CERTIFICATE-----"))
+    return {"".join(block.split()) for block in blocks} - {""}
+
+
 def share_ca(ours: str, theirs: str) -> bool:
     """During a rotation, a site has two CAs."""
-    one, other = ({"".join(block.split()) for block in pem.split("-----END CERTIFICATE-----")} for pem in (ours, theirs))
-    return bool(one & other - {""})
+    return bool(certificates_in(ours) & certificates_in(theirs))
 
 
 def rotation_step(record: Json) -> int:
@@ -102,9 +113,50 @@ class Site:
     def needs_template(self) -> bool:
         return self.is_new_chain and not self.is_member and not self.keys_only
 
+    @property
+    def takes_over(self) -> bool:
+        """Whether a member's machines are to run the registry from now on."""
+        return self.kind == "site" and self.record.get("kind") == "member"
+
+    @property
+    def adopts_chain(self) -> bool:
+        """Whether site.yml must first build the registry's store from an appointment."""
+        return self.takes_over and self.wanted["action"] == "deploy" and "axolotl_appointment" in self.wanted["given"]
+
+    @property
+    def was_member(self) -> bool:
+        return self.takes_over or bool(self.record.get("was_member"))
+
+    @property
+    def inherited(self) -> Json:
+        """What a restore takes from another operator's backup: its key and its secrets, until both are replaced."""
+        if "axolotl_appointment" in self.wanted["given"]:
+            return {}
+        if not self.takes_over:
+            return dict(self.record.get("inherited", {}))
+        return {"rotation": self.record.get("rotation", {}).get("number", 0)}
+
+    @property
+    def zone_prefix(self) -> str:
+        """Members choose their machines' names without asking each other. A running node cannot change its zone."""
+        return f"{self.wanted['owner']}." if self.kind == "member" or self.was_member else ""
+
     def zone(self, name: str) -> str:
-        """Members choose their machines' names without asking each other."""
-        return f"{self.wanted['owner']}.{name}" if self.kind == "member" else name
+        return self.zone_prefix + name
+
+    def public_address(self, name: str) -> str:
+        """The address at which other members reach a machine."""
+        machine = self.machines[name]
+        return str(machine.get("public_address") or machine["address"])
+
+    def switches_registry(self, name: str) -> bool:
+        """Whether a machine's node calls, or trusts, another registry than it should."""
+        machine = self.machines[name]
+        if self.kind == "member" and machine.get("registry_url"):
+            has_same_ca = certificates_in(machine["registry_ca"]) <= certificates_in(self.wanted["registry_ca"])
+            return machine["registry_url"] != self.wanted["registry_url"] or not has_same_ca
+        # A new registry has a CA that the machines need before they can submit an endorsement.
+        return self.kind == "site" and bool(self.wanted["owner"]) and "restored_at" in self.record and not self.wanted["is_rotating"]
 
     def ports(self, slot: int) -> dict[str, int]:
         return {name: port for name, port in node_ports(slot).items() if name != "PORT" or self.kind != "followers"}
@@ -202,7 +254,8 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
             "`axolotl genesis template` writes one."
         )
     for setting in sorted(RESERVED_SETTINGS & set(wanted["settings"])):
-        yield f"The inventory cannot set {setting}, because the playbooks decide it."
+        advice = " Behind NAT, set axolotl_public_address for each machine." if setting == "ADVERTISE_ADDR" else ""
+        yield f"The inventory cannot set {setting}, because the playbooks decide it.{advice}"
     if wanted["renews_at_once"]:
         yield "axolotl_renew_days must be less than axolotl_certificate_days."
     for path in wanted["copied_keys"]:
@@ -211,23 +264,35 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
         yield f"The inventory names a file that does not exist: {path}."
     if len({machine["address"] for machine in site.machines.values()}) < len(site.machines):
         yield "Two machines have the same address. Check ansible_host and axolotl_address."
+    elif len({site.public_address(name) for name in site.machines}) < len(site.machines):
+        yield "Two machines have the same axolotl_public_address. Each needs its own, since all use the same ports."
 
 
 def faults_of_kind(site: Site) -> Iterator[str]:
     """Keeps a forgotten variable from turning a member's machines into a chain of their own, or the reverse."""
     action, record = site.wanted["action"], site.record
     recorded = record.get("kind", "site") if record else site.kind
-    if recorded != site.kind:
+    if site.takes_over and not site.wanted["expects_member"]:
+        if not site.adopts_chain and action != "restore":
+            yield (
+                f"These machines run {KINDS[recorded]}, but the inventory describes {KINDS[site.kind]}. To take over the "
+                "registry, run site.yml with axolotl_appointment, or restore.yml with its backup (docs/consortium.md)."
+            )
+        elif not site.wanted["owner"]:
+            yield "axolotl_owner must name the owner of these machines' seats."
+        elif site.wanted["is_rotating"]:
+            yield "A rotation is under way. Finish it with a member's inventory first."
+    elif recorded != site.kind:
         yield f"These machines run {KINDS[recorded]}, but the inventory describes {KINDS[site.kind]}."
     elif site.wanted["expects_member"] and not site.is_member:
         yield "member.yml needs axolotl_registry_url, or FOLLOW in axolotl_node_settings. The founder runs site.yml."
-    elif site.is_member and action in ("rotate", "restore"):
-        yield f"{action}.yml does not run on a member's machines. See docs/consortium.md."
+    elif site.is_member and action == "restore":
+        yield "restore.yml rebuilds a registry, and this inventory has none. To take one over, see docs/consortium.md."
     elif not site.wanted["owner"] and (site.kind == "member" or "node_keys" in record or "axolotl_owner_key" in site.wanted["given"]):
         if site.kind != "followers":
             yield "axolotl_owner must name the owner of these machines' seats."
-    elif site.wanted["owner"] and action == "restore":
-        yield "restore.yml cannot restart a chain that has owners. See docs/consortium.md."
+    elif site.wanted["owner"] and action == "restore" and "genesis_hash" not in record:
+        yield f"On a chain with owners, restore.yml needs your site directory, and {site.wanted['directory']} has no chain."
     elif site.wanted["owner"] and action != "deploy" and "genesis_hash" not in record:
         yield "The chain has not formed yet. Finish the deployment first."
 
@@ -242,6 +307,7 @@ def faults_of_consortium(site: Site) -> Iterator[str]:
             yield "axolotl_node_settings: followers need GENESIS_HASH, in quotes: 0x and 64 hexadecimal digits."
         elif site.having("disks") and wanted["followed"] != site.record.get("genesis_hash", wanted["followed"]):
             yield f"axolotl_node_settings: GENESIS_HASH is not {site.record['genesis_hash']}, which these machines follow."
+    yield from faults_of_appointment(site)
     if site.kind == "followers" or not wanted["owner"]:
         return
     if not OWNER.fullmatch(str(wanted["owner"])):
@@ -259,9 +325,20 @@ def faults_of_consortium(site: Site) -> Iterator[str]:
             yield "axolotl_registry_ca must name the founder's registry-ca.pem."
         if "axolotl_genesis" in given and not wanted["genesis"]["checksum"]:
             yield f"axolotl_genesis: the chain's genesis is missing or empty: {wanted['genesis']['path']}."
-    if "genesis_hash" in site.record and not wanted["is_limited"]:
-        for name in sorted({place["machine"] for place in site.record.get("node_keys", {}).values()} - {*site.machines, wanted["retiring"]}):
+    if "genesis_hash" in site.record and not wanted["is_limited"] and wanted["action"] != "restore":
+        for name in sorted({place["machine"] for place in site.record.get("node_keys", {}).values()} - {*site.machines, wanted["retiring"], LOST}):
             yield f"{name} has an endorsed node, but is not in the inventory. Put it back, and retire it with remove.yml."
+
+
+def faults_of_appointment(site: Site) -> Iterator[str]:
+    given = set(site.wanted["given"]) - UNUSED[site.kind]
+    if "axolotl_appointment" not in given:
+        if "axolotl_authority_key" in given:
+            yield "axolotl_authority_key needs axolotl_appointment, which names that key."
+    elif not site.wanted["owner"] or site.is_new_chain:
+        yield "axolotl_appointment is for a running chain with owners. Check axolotl_owner and axolotl_site_dir."
+    elif "axolotl_authority_key" not in given and "AUTHORITY_COMMAND" not in site.wanted["settings"]:
+        yield "axolotl_appointment needs the appointed key as axolotl_authority_key, or an AUTHORITY_COMMAND that signs with it."
 
 
 def faults_of_machine(site: Site, name: str) -> Iterator[str]:
@@ -272,7 +349,12 @@ def faults_of_machine(site: Site, name: str) -> Iterator[str]:
     if system not in SYSTEMS or (version and int(version.split(".")[0]) < SYSTEMS[system]):
         yield "it needs Debian 12, Ubuntu 24.04 or a later release."
     if machine["address"] not in machine["addresses"] or machine["address"].startswith("127."):
-        yield f"set axolotl_address to the IPv4 address at which the others reach it; it has {', '.join(machine['addresses'])}."
+        yield (
+            f"set axolotl_address to the IPv4 address at which the others reach it; it has {', '.join(machine['addresses'])}. "
+            "An address on the other side of NAT belongs into axolotl_public_address."
+        )
+    if not HOST.fullmatch(site.public_address(name)):
+        yield "axolotl_public_address: expected an IPv4 address or a host name, without a port."
     skew = max(machine["asked_at"] - machine["time"], machine["time"] - machine["answered_at"])
     if skew > MAX_SKEW_SECONDS:
         yield f"its clock differs from this computer's by {skew:.0f} s or more. Enable NTP on both."
@@ -312,6 +394,8 @@ def faults_of_identity(site: Site, name: str) -> Iterator[str]:
 def faults_of_cluster(site: Site) -> Iterator[str]:
     """Keeps a run from forming a second chain or etcd cluster."""
     cluster = site.first("cluster")
+    if site.adopts_chain:
+        return
     if site.is_founding:
         # A password without the rest of the site directory was put there for a restore.
         is_restoring = site.having("has_begun_restore") or (
@@ -348,6 +432,11 @@ def faults_of_restore(site: Site) -> Iterator[str]:
             "etcd has its quorum, so the site is not lost. site.yml rebuilds machines, and finishes an interrupted restore. "
             "To restore anyway, stop axolotl-etcd on every replica."
         )
+    if site.wanted["owner"] and "axolotl_appointment" in site.wanted["given"]:
+        return
+    if site.wanted["owner"] and not site.wanted["backup_url"]:
+        yield "Name the registry's backup as axolotl_backup_url, or the owners' appointment as axolotl_appointment."
+        return
     if site.wanted["backup_url"] and not site.wanted["has_backup_password"] and not site.holding("backup.pass"):
         yield f"The backup's password is missing. Put it into {site.wanted['directory']}/backup.pass."
     can_sign = site.having("has_authority_key") or "AUTHORITY_COMMAND" in site.wanted["settings"]
@@ -390,7 +479,8 @@ def refusals(site: Site) -> Iterator[str]:
         yield f"axolotl_package: the Debian package is missing or empty: {package['path']}."
     for name in site.machines:
         yield from (f"{name}: {fault}" for fault in faults_of_identity(site, name))
-    if not site.restored and (action != "restore" or site.having("running")):
+    resumes_staging = bool(site.wanted["owner"]) and action == "restore"
+    if not site.restored and not resumes_staging and (action != "restore" or site.having("running")):
         for name in site.having("has_staged_restore"):
             yield (
                 f"{name} holds an unfinished restore. If the chain has run since, delete /var/lib/axolotl/restored there. "
@@ -417,6 +507,8 @@ def layout(site: Site, name: str) -> Json:
     return {
         "address": machine["address"],
         "host": machine["host"],
+        "public_address": machine.get("public_address", ""),
+        "switches_registry": site.switches_registry(name),
         "zone": site.zone(name),
         "nodes": [{"slot": slot, "ports": site.ports(slot)} for slot in site.slots(name)],
         "stopped": site.stopped(name),
@@ -434,6 +526,14 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
         "machines": {name: layout(site, name) for name in site.machines},
         "kind": site.kind,
         "is_member": site.is_member,
+        "adopts_chain": site.adopts_chain,
+        "was_member": site.was_member,
+        "inherited": site.inherited,
+        "node_keys_after_restore": {
+            key: place if place["machine"] in site.machines else {**place, "machine": LOST} for key, place in site.record.get("node_keys", {}).items()
+        },
+        "zone_prefix": site.zone_prefix,
+        "public_registry_url": ",".join(f"https://{site.public_address(name)}:9443" for name in site.replicas),
         "keys_only": site.keys_only,
         "needs_template": site.needs_template,
         # The machine whose node the genesis names.
@@ -455,6 +555,7 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
         "key_holders": site.having("has_authority_key"),
         "founding": site.is_founding,
         "restored": bool(site.restored),
+        "is_staged_on_record": bool(site.restored) and not site.takes_over,
         "staged": site.having("has_staged_restore"),
         "joining": site.joining,
         "initial_cluster": ",".join(f"{name}={site.peer_url(name)}" for name in site.replicas),
@@ -468,12 +569,12 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
     }
 
 
-def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str, owner: str = "") -> Json:
+def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str, owner: str = "", zone_prefix: str = "") -> Json:
     """Compares the registry's nodes with the keys on each machine. Other owners' nodes stay, whatever zone they claim."""
     listed = {node["peer_id"]: node for node in status["nodes"].values()}
     # By slot, so that the genesis validators are spread over the machines.
     own = sorted((node for found in nodes.values() for node in found), key=lambda node: node["slot"])
-    keys = {(name, node_ports(node["slot"])["PORT"]): node["peer_id"] for name in nodes for node in nodes[name]}
+    keys = {(zone_prefix + name, node_ports(node["slot"])["PORT"]): node["peer_id"] for name in nodes for node in nodes[name]}
     new = [listed.get(node["peer_id"]) for node in own if node["is_new"]]
     return {
         "registered": all(new),
@@ -482,16 +583,21 @@ def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str,
             node["id"]
             for peer_id, node in listed.items()
             if not owner or node.get("owner") in (None, owner)
-            if node.get("zone") == retiring or keys.get((node.get("zone"), node["port"]), peer_id) != peer_id
+            if node.get("zone") == zone_prefix + retiring or keys.get((node.get("zone"), node["port"]), peer_id) != peer_id
         ],
     }
+
+
+def needs_take_over(status: Json) -> bool:
+    """Whether a registry on a restored or adopted store has yet to take over."""
+    return any(warning["code"] == "take_over_needed" for warning in status.get("warnings", []))
 
 
 def node_keys(recorded: Mapping[str, Json], machines: Mapping[str, Json], retiring: str) -> Json:
     """Sorts an owner's node keys, each with its place. A revocation is for good, so a key that is merely unreadable stays."""
     found = {node["public_key"]: {"machine": name, "slot": node["slot"]} for name in machines for node in machines[name]["nodes"]}
     gone = {key: place for key, place in recorded.items() if key not in found}
-    obsolete = {key: place for key, place in gone.items() if place["machine"] == retiring or place in found.values()}
+    obsolete = {key: place for key, place in gone.items() if place["machine"] in (retiring, LOST) or place in found.values()}
     return {"present": found | {key: place for key, place in gone.items() if key not in obsolete}, "obsolete": obsolete}
 
 
@@ -499,4 +605,10 @@ class FilterModule:
     """The entry point that Ansible looks for."""
 
     def filters(self) -> dict[str, Callable[..., Any]]:
-        return {"axolotl_plan": plan, "axolotl_admissions": admissions, "axolotl_node_keys": node_keys, "axolotl_shares_ca": share_ca}
+        return {
+            "axolotl_plan": plan,
+            "axolotl_admissions": admissions,
+            "axolotl_needs_take_over": needs_take_over,
+            "axolotl_node_keys": node_keys,
+            "axolotl_shares_ca": share_ca,
+        }

@@ -5,7 +5,9 @@
   vars:
     axolotl_nodes: >-
       {{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, ['ansible_facts', 'axolotl', 'nodes']))) }}
-    axolotl_due: "{{ axolotl_status.stdout | from_json | axolotl_admissions(axolotl_nodes, axolotl_retiring | default(''), axolotl_owner) }}"
+    axolotl_due: >-
+      {{ axolotl_status.stdout | from_json
+         | axolotl_admissions(axolotl_nodes, axolotl_retiring | default(''), axolotl_owner, axolotl_plan.zone_prefix) }}
   block:
     - name: Wait for new nodes to register
       ansible.builtin.command: "{{ axolotl_as_operator }} status --json"

@@ -5,6 +5,11 @@
   block:
     - name: Hand over the key and its appointment
       axolotl_offline: {step: hand_over, directory: "{{ axolotl_handed }}"}
+      when: axolotl_owner | length == 0
+
+    - name: Hand over the key that the owners have appointed
+      axolotl_owner: {step: hand_over, directory: "{{ axolotl_handed }}"}
+      when: axolotl_owner | length > 0
 
     # One replica changes the store, and the others then only their files, unless that one has died.
     - name: Appoint the key in the store

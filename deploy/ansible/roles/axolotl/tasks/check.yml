@@ -6,6 +6,12 @@
     quiet: true
   run_once: true
 
+# Once, since later plays have the facts that this role has set.
+- name: Look for misspelt variables
+  axolotl_variables:
+  run_once: true
+  when: axolotl_connection is not defined
+
 - name: Connect
   ansible.builtin.raw: echo "$SSH_CONNECTION"
   vars: {ansible_become: false}
@@ -107,8 +113,9 @@
 
 - name: Check the owner's key and the consortium's files
   axolotl_owner: {step: check}
+  register: axolotl_owner_checked
   run_once: true
-  when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and (axolotl_owner | length > 0 or axolotl_plan.needs_template)
+  when: axolotl_action | default('deploy') in ['deploy', 'rotate', 'restore'] and (axolotl_owner | length > 0 or axolotl_plan.needs_template)
 
 # They have the admin token, and the spares.
 - name: Survey the machines outside the limit
@@ -132,7 +139,7 @@
   ansible.builtin.import_tasks: offline_keys.yml
   when: >-
     axolotl_action is defined or axolotl_retiring is defined
-    or axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0 and axolotl_offline_keys | length > 0
+    or axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0 and axolotl_offline_keys | default([], true) | length > 0
 
 - name: Order the machines
   ansible.builtin.add_host: {name: "{{ item }}", groups: axolotl_rolling}

@@ -1,10 +1,12 @@
 # Gives bare machines their programs, and the operator's computer the site's secrets.
-- name: Install on a bare machine
+- name: Upload Axolotl to a bare machine
+  ansible.builtin.include_tasks: upload.yml
   when: not ansible_facts.axolotl.package
-  block:
-    - name: Upload Axolotl
-      ansible.builtin.include_tasks: upload.yml
 
+# A member's machines get etcd when that member takes over the registry.
+- name: Install the distribution's packages
+  when: not ansible_facts.axolotl.package or not (axolotl_plan.is_member or ansible_facts.axolotl.has_etcd_program)
+  block:
     # It would start a cluster of its own on the same ports.
     - name: Mask the distribution's etcd service
       ansible.builtin.file: {path: /etc/systemd/system/etcd.service, src: /dev/null, state: link, follow: false}
@@ -17,8 +19,9 @@
         update_cache: true
         lock_timeout: "{{ axolotl_timeout }}"
 
-    - name: Install Axolotl
-      ansible.builtin.include_tasks: package.yml
+- name: Install Axolotl on a bare machine
+  ansible.builtin.include_tasks: package.yml
+  when: not ansible_facts.axolotl.package
 
 - name: Complete the site directory
   axolotl_directory:

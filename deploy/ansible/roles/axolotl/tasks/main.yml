@@ -8,6 +8,12 @@
   ansible.builtin.include_tasks: appoint.yml
   when: axolotl_is_appointing and not axolotl_plan.founding
 
+- name: Take on the registry, as the owners have appointed
+  ansible.builtin.include_tasks: "{{ axolotl_part }}"
+  loop: [configure.yml, adopt.yml, survey.yml]
+  loop_control: {loop_var: axolotl_part}
+  when: axolotl_plan.adopts_chain
+
 - name: Configure
   ansible.builtin.include_tasks: configure.yml
   when: axolotl_me.needs_setup
@@ -26,6 +32,10 @@
   loop_control: {loop_var: axolotl_part}
   when: axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0 and not axolotl_plan.is_member
 
+- name: Give the registry the key that the owners have appointed
+  ansible.builtin.include_tasks: appoint.yml
+  when: axolotl_has_new_appointment
+
 - name: Fetch the registry's credentials
   ansible.builtin.import_tasks: credentials.yml
 
@@ -37,6 +47,11 @@
   ansible.builtin.meta: end_play
   when: axolotl_awaits_genesis
 
+# Running nodes read the registry's URL and CA again by themselves.
+- name: Point the nodes at another registry
+  ansible.builtin.include_tasks: files.yml
+  when: axolotl_me.switches_registry
+
 - name: Endorse the nodes
   ansible.builtin.include_tasks: endorse.yml
   when: axolotl_owner | length > 0
@@ -44,6 +59,14 @@
 - name: Start nodes and gateway
   ansible.builtin.include_tasks: nodes.yml
   when: axolotl_me.needs_setup
+
+- name: See whether the registry has taken over
+  ansible.builtin.include_tasks: take_over.yml
+  when: axolotl_owner | length > 0 and not axolotl_plan.is_member and not axolotl_plan.new_chain
+
+- name: Wait for the operator's takeover
+  ansible.builtin.meta: end_play
+  when: axolotl_ends_early
 
 - name: Admit the nodes
   ansible.builtin.include_tasks: admit.yml
@@ -79,14 +102,15 @@
 
 # One that a failed run left on a machine is ended by the rolling restart.
 - name: Deal with an open maintenance
-  when: axolotl_reserved | length > 0 and axolotl_reserved not in axolotl_plan.in_maintenance
+  when: axolotl_reserved | length > 0 and axolotl_reserved_machine not in axolotl_plan.in_maintenance
   run_once: true
   vars:
     axolotl_reserved: "{{ axolotl_status.answer.maintenance.zone | default('') }}"
+    axolotl_reserved_machine: "{{ axolotl_reserved.removeprefix(axolotl_plan.zone_prefix) }}"
   block:
     - name: Respect an operator's maintenance
       ansible.builtin.assert:
-        that: axolotl_reserved == axolotl_wanted.retiring or axolotl_plan.machines[axolotl_reserved].was_off | default(false)
+        that: axolotl_reserved_machine == axolotl_wanted.retiring or axolotl_plan.machines[axolotl_reserved_machine].was_off | default(false)
         fail_msg: No running machine was changed. Run `axolotl maintenance end {{ axolotl_reserved }}`, and then this playbook again.
         quiet: true
 

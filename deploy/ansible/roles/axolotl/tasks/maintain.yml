@@ -20,8 +20,9 @@
   when: axolotl_action | default('deploy') in ['deploy', 'rotate'] and axolotl_old_slots | length > 0
   block:
     - name: Wait until spares have taken all their seats
-      axolotl_await: {goal: unseated, subject: "{{ inventory_hostname }}"}
+      axolotl_await: {goal: unseated, subject: "{{ axolotl_me.zone }}"}
       delegate_to: "{{ axolotl_neighbour }}"
+      when: not axolotl_plan.is_member
 
     - name: Replace the keys
       ansible.builtin.script: rekey.sh {{ axolotl_old_slots | join(' ') }}
@@ -69,13 +70,14 @@
 
     - name: Admit them
       ansible.builtin.include_tasks: admit.yml
+      when: not axolotl_plan.is_member
 
     - name: Revoke the old ones
       ansible.builtin.include_tasks: revoke.yml
       when: axolotl_owner | length > 0 and axolotl_keys.obsolete | length > 0
 
 - name: End the maintenance
-  axolotl_await: {command: "maintenance end {{ inventory_hostname | quote }}", waits: true}
+  axolotl_await: {command: "maintenance end {{ axolotl_me.zone | quote }}", waits: true}
   delegate_to: "{{ axolotl_neighbour }}"
   changed_when: true
   when: not axolotl_plan.is_member

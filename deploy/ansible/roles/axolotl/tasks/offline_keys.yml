@@ -5,5 +5,5 @@
   when:
     - axolotl_has_offline_keys and not axolotl_plan.is_member
     - >-
-      axolotl_offline_keys | length > 0 or axolotl_action | default('') == 'rotate'
+      axolotl_offline_keys | default([], true) | length > 0 or axolotl_action | default('') == 'rotate'
       or axolotl_timeout | int * 1000 <= axolotl_chain.change_delay_ms

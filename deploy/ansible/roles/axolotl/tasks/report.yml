@@ -1,6 +1,6 @@
 - name: Wait for the other members
   ansible.builtin.meta: end_play
-  when: axolotl_awaits_genesis
+  when: axolotl_ends_early
 
 - name: Check the machines
   ansible.builtin.import_tasks: present.yml

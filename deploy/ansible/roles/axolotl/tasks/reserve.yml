@@ -5,7 +5,7 @@
 
 - name: Begin the maintenance
   axolotl_await:
-    command: maintenance begin {{ inventory_hostname | quote }} --for {{ [3600, 4 * axolotl_timeout | int] | max }}s
+    command: maintenance begin {{ axolotl_me.zone | quote }} --for {{ [3600, 4 * axolotl_timeout | int] | max }}s
     waits: true
   delegate_to: "{{ axolotl_neighbour }}"
   register: axolotl_begin

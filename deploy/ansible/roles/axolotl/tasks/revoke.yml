@@ -7,7 +7,10 @@
   delay: 3
   run_once: true
 
-- name: Forget them
+# A new registry may not know them, and would accept their old endorsements.
+- name: Keep only their revocations
   ansible.builtin.import_tasks: record.yml
   vars:
-    axolotl_news: {node_keys: "{{ axolotl_keys.present }}"}
+    axolotl_news:
+      node_keys: "{{ axolotl_keys.present }}"
+      revocations: "{{ axolotl_result.revocations }}"

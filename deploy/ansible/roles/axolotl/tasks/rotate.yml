@@ -46,7 +46,7 @@
   when: axolotl_state.stage == 'authority' or (axolotl_state.stage == 'overlap' and end_old_secrets | default(false) | bool)
 
 - name: Replace the join token
-  when: axolotl_state.stage == 'end' and axolotl_state.has_old_join_token
+  when: axolotl_state.stage == 'end' and axolotl_state.has_old_join_token and not axolotl_plan.is_member
   block:
     - name: Rotate it, and wait until this replica has it
       ansible.builtin.shell:
@@ -67,7 +67,7 @@
 
 # An old admin token may have issued them.
 - name: End the validator tokens that no node has used
-  when: axolotl_state.stage == 'end' and inventory_hostname == axolotl_plan.source
+  when: axolotl_state.stage == 'end' and inventory_hostname == axolotl_plan.source and not axolotl_plan.is_member
   block:
     - name: List them
       axolotl_await: {command: registry tokens list}

@@ -13,6 +13,7 @@
               name=inventory_hostname,
               host=ansible_host | default(inventory_hostname),
               address=axolotl_address | default(axolotl_connection.stdout.split()[-2] | default('')),
+              public_address=axolotl_public_address | default('', true) | string,
               asked_at=axolotl_asked_at | float,
               answered_at=now().timestamp()) }}
 

@@ -41,7 +41,7 @@ class Action(ActionBase):  # type: ignore[misc]
 
     def offline_keys(self) -> list[Key]:
         base = Path(self.variables["inventory_dir"])
-        return [Key.open(entry, base, self.decrypted) for entry in self.variable("axolotl_offline_keys")]
+        return [Key.open(entry, base, self.decrypted) for entry in self.variable("axolotl_offline_keys") or []]
 
     def module(self, name: str, arguments: Json) -> dict[str, Any]:
         result = dict(self._execute_module(module_name=name, module_args=dict(arguments), task_vars=self.variables))

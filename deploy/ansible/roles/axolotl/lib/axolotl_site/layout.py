@@ -75,7 +75,8 @@ class Layout:
 
     @property
     def hosts(self) -> list[str]:
-        return [self.machine["address"], self.machine["host"], "127.0.0.1", "localhost"]
+        public = [self.machine["public_address"]] if self.machine.get("public_address") else []
+        return [self.machine["address"], self.machine["host"], *public, "127.0.0.1", "localhost"]
 
     def certificates(self, services: Sequence[str]) -> Iterator[Json]:
         """Issues those that are due."""
@@ -133,6 +134,9 @@ class Layout:
             contents["backup.credentials"] = site.read(Path(credentials))
         if registry_ca:
             contents["registry-ca.pem"] = site.read(Path(registry_ca))
+        elif site.record.get("was_member") and site.has("registry-ca.pem"):
+            # A node that was started as a member's reads this file until its next restart.
+            contents["registry-ca.pem"] = site.text("registry-ca.pem")
         own_files, surplus = self.own_files(own, settings)
         if site.next_registry_ca:
             contents["next-ca.pem"] = site.next_registry_ca

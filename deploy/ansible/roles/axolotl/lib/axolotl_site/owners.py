@@ -38,6 +38,14 @@ def check_registry_ca(text: str) -> None:
         raise SiteError("axolotl_registry_ca: expected the founder's registry-ca.pem, with a certificate and no key.")
 
 
+def appointed_key(appointment: str) -> str:
+    """Returns the public key that an appointment names. The program checks its approvals."""
+    try:
+        return str(json.loads(appointment)["key"])
+    except (KeyError, TypeError, ValueError):
+        raise SiteError("axolotl_appointment: expected the file that `axolotl owner appoint` wrote.") from None
+
+
 def program(arguments: Sequence[str], subject: str) -> str:
     if not shutil.which("axolotl"):
         raise SiteError("Signing with axolotl_owner_key needs the program `axolotl` on this computer's PATH.")

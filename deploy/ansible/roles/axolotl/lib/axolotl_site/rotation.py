@@ -8,6 +8,8 @@
 | use | certificates of the new CA, except on gateways; they send the new tokens |
 | overlap | nothing: clients change over, until the second run |
 | end | only the new CA and tokens, and a new join token |
+
+A site without a registry starts at `trust`.
 """
 
 from collections.abc import Sequence
@@ -25,7 +27,8 @@ def note(site: Directory, number: int, stage: str, news: Json) -> None:
     # The step lets a machine tell that the operator's directory is an old copy.
     progress = {"number": number, "stage": stage, "step": number * len(STAGES) + STAGES.index(stage)}
     site.save_record({**site.record, **news, "rotation": progress})
-    site.save("backup.pass", site.backup_password)
+    if site.backup_password:
+        site.save("backup.pass", site.backup_password)
     site.save("ca.pem", site.all_cas, 0o644)
 
 
@@ -52,6 +55,10 @@ def begin(site: Directory, backup_url: str, nodes: Sequence[str]) -> None:
         "old_nodes": list(nodes),
     }
     site.save_document("rotation.json", secrets)
+    if site.record.get("kind", "site") != "site":
+        note(site, number, "trust", {})
+        return
+
     archives = site.record.get("archives", [])
     if not site.is_rotated(backup_url):
         archives.append({"url": backup_url, "password_file": keep_password(site, site.backup_password)})
@@ -67,7 +74,7 @@ def advance(site: Directory) -> None:
             site.save(name, text)
     # Again at the end, in case an edit has brought an old secret back.
     if stage in ("use", "end"):
-        for name in tokens.FILES:
+        for name in filter(site.has, tokens.FILES):
             site.save(name, tokens.replaced(site.text(name), secrets["tokens"]))
     if stage == "end":
         site.save_document("rotation.json", {**secrets, "old_join_token": site.text("join_token")})
