@@ -54,6 +54,7 @@ def bare(number, **facts):
         "has_registry": False,
         "shares_user": False,
         "runs_0_4": False,
+        "user_id": 0,
         "genesis": "",
     } | facts
 
@@ -453,6 +454,9 @@ class Consortium(PlanCase):
 
         self.refuses(plan([*members(1, 2), bare(3)], **appointed | {"given": [*OWNED, "axolotl_appointment"]}), "needs the appointed key")
         self.refuses(plan([*members(1, 2), bare(3)], **appointed | {"is_rotating": True}), "rotation is under way")
+
+    def test_a_new_machine_gets_the_user_id_of_the_others(self):
+        self.accepts(plan([bare(1), *(machine | {"user_id": 101} for machine in members(2, 3))], **MEMBER), user_id=101)
 
     def test_a_member_takes_over_the_registry_from_a_backup(self):
         restoring = MEMBER | {"registry_url": "", "given": OWNED, "action": "restore"}

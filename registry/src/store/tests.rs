@@ -72,12 +72,12 @@ fn release_0_6_can_read_the_records_until_the_oldest_release_has_risen() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let proposed = StoreWrite::Record {
-        signed: signed.clone(),
+        signed: Box::new(signed.clone()),
         epoch: state(0, Some(1)),
     };
     for (write, is_in_force) in [
         (proposed, false),
-        (StoreWrite::Signature(signed.clone()), false),
+        (StoreWrite::Signature(Box::new(signed.clone())), false),
         (StoreWrite::Epoch(state(0, None)), false),
         (StoreWrite::Epoch(state(1, None)), true),
     ] {

@@ -133,6 +133,6 @@ fn a_verifier_that_skips_epochs_follows_motions_and_refuses_their_replay() {
 
     let changes = [&first, &second, &replayed].map(|record| with_approvals_of(record, record));
     assert_eq!(changes[0].approvals, changes[2].approvals);
-    let followed = follow_owners(&CHAIN, &authorities(), &set(&old), &changes);
-    assert_eq!(followed.len(), 2);
+    let followed_count = follow_owners(&CHAIN, &authorities(), &set(&old), &changes).len();
+    assert_eq!(followed_count, 2);
 }

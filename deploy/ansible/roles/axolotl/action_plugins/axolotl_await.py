@@ -32,10 +32,16 @@ APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 def is_healthy_enough(status: Json, owner: str = "") -> bool:
     """This run may be what repairs certificates, backup or signer, and old blocks can take hours. Earlier releases list no checks."""
     tolerated: tuple[str, ...] = ("certificate_", "backup_", "history_restoring", "signer_limited")
+    checks = status.get("failed_checks", [])
     if owner and is_only_another_member_down(status, owner):
         tolerated += MEMBER_DOWN_CODES
-    codes = [check["code"] for check in status.get("failed_checks", [])]
-    return bool(codes) and all(code.startswith(tolerated) for code in codes)
+        checks = [check for check in checks if not is_blocked_by_waiting_seat(check)]
+    return bool(checks) and all(check["code"].startswith(tolerated) for check in checks)
+
+
+def is_blocked_by_waiting_seat(check: Json) -> bool:
+    """Whether a check only repeats `seat_waits`, as an obstacle to healing."""
+    return bool(check["code"] == "healing_blocked" and check["data"]["why"]["code"] == "seat_waits")
 
 
 def is_only_another_member_down(status: Json, owner: str) -> bool:

@@ -533,6 +533,7 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
             key: place if place["machine"] in site.machines else {**place, "machine": LOST} for key, place in site.record.get("node_keys", {}).items()
         },
         "zone_prefix": site.zone_prefix,
+        "user_id": site.first("user_id") or 0,
         "public_registry_url": ",".join(f"https://{site.public_address(name)}:9443" for name in site.replicas),
         "keys_only": site.keys_only,
         "needs_template": site.needs_template,

@@ -4,6 +4,7 @@
 import hashlib
 import json
 import platform
+import pwd
 import re
 import shutil
 import subprocess
@@ -153,6 +154,7 @@ def survey() -> dict[str, Any]:
         "etcdctl": etcdctl(),
         "has_data": any(path.is_file() for name in ("chain", "node*", "etcd") for path in DATA.glob(f"{name}/**/*")),
         "has_etcd": (DATA / "etcd/member/wal").is_dir(),
+        "user_id": next((user.pw_uid for user in pwd.getpwall() if user.pw_name == "axolotl"), 0),
         "has_etcd_program": bool(shutil.which("etcd")),
         "has_authority_key": (REGISTRY / "authority_key").exists(),
         "has_registry": any((REGISTRY / name).exists() for name in ("authority_key", "join_token", "store_witness.json")),

@@ -3,6 +3,15 @@
   ansible.builtin.include_tasks: upload.yml
   when: not ansible_facts.axolotl.package
 
+# The ID depends on what was installed before, and a shared backup directory needs the same one everywhere.
+- name: Give the user axolotl the ID that it has on the other machines, if that is free
+  ansible.builtin.shell: >-
+    getent passwd {{ axolotl_plan.user_id }} ||
+    useradd --system --user-group --uid {{ axolotl_plan.user_id }} --home-dir /var/lib/axolotl --shell /usr/sbin/nologin axolotl
+  when: axolotl_backup_url is match('/') and axolotl_plan.user_id > 0 and not ansible_facts.axolotl.user_id
+  register: axolotl_user
+  changed_when: axolotl_user.stdout == ''
+
 # A member's machines get etcd when that member takes over the registry.
 - name: Install the distribution's packages
   when: not ansible_facts.axolotl.package or not (axolotl_plan.is_member or ansible_facts.axolotl.has_etcd_program)

@@ -204,14 +204,23 @@ impl ZoneCheck<'_> {
         if possible < moves {
             return Err(MaintenanceRefusal::SeatsCannotMove { moves, possible });
         }
-        if moves > 0 && observed.awaits_approval() {
-            return Err(blocked(&MaintenanceWait::ProposalOpen));
-        }
+
         let left = observed
             .seats
             .iter()
             .filter(|seat| !seat.is_in(zone) && !seat.condition.is_lost());
-        let (voting, quorum) = (left.count() + moves, observed.current_quorum());
+        let (left, quorum) = (left.count(), observed.current_quorum());
+
+        // A lost seat can wait for its owner for days, so the zone's seats must make up for it.
+        let moves = match observed.owners {
+            Some(_) => moves.max(quorum.saturating_sub(left).min(possible)),
+            None => moves,
+        };
+        if moves > 0 && observed.awaits_approval() {
+            return Err(blocked(&MaintenanceWait::ProposalOpen));
+        }
+
+        let voting = left + moves;
         if voting < quorum {
             return Err(blocked(&MaintenanceWait::VotersMissing { voting, quorum }));
         }

@@ -372,3 +372,22 @@ fn an_owned_seat_moves_only_to_its_owners_spare() {
     endorse(&mut site, 1, 1);
     assert_eq!(request(&mut site, 3, HOUR_S, true), "maintenance_possible");
 }
+
+#[test]
+fn beside_a_seat_that_waits_for_its_owner_a_zone_goes_once_its_own_seat_has_moved() {
+    let mut disk = disk();
+    let mut site = Site::start_with(&mut disk, owned_settings(), &[1, 2, 3, 4, 5, 6]);
+    site.running.remove(&4);
+    assert!(settle(&mut site).is_empty());
+    assert_eq!(request(&mut site, 1, HOUR_S, false), "maintenance_blocked");
+
+    endorse(&mut site, 5, 1);
+    begin(&mut site, 1);
+    assert_ne!(phase(&mut site), Some(MaintenancePhase::Ready));
+    assert_eq!(settle(&mut site), ["evacuated"]);
+    assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
+
+    end(&mut site, 1);
+    settle(&mut site);
+    assert_eq!(phase(&mut site), None);
+}
