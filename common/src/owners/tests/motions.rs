@@ -90,8 +90,8 @@ fn approvals_of_a_motion_hold_for_no_other_change() {
 
     for (record, fault) in [
         (rekeyed(&old, &motion, 6), not_approved.clone()),
-        (rekeyed(&old, &later_expiry, 5), not_approved.clone()),
-        (with_parameters, not_approved),
+        (rekeyed(&old, &later_expiry, 5), not_approved),
+        (with_parameters, OwnerFault::Shares),
         (with_swap, OwnerFault::MotionSeats),
     ] {
         let signed = with_approvals_of(&reviewed, &record);
