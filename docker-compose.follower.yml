@@ -17,6 +17,8 @@ x-follower-settings: &follower-settings
   GENESIS_HASH:
   HISTORY_BLOCKS:
   HISTORY_URL:
+  JWT_AUDIENCE:
+  JWT_ISSUER:
   KEY_PASSWORD_FILE:
   LOG_FORMAT:
   MEMORY_BUDGET:
@@ -30,6 +32,7 @@ x-follower-settings: &follower-settings
   READ_TOKEN_FILE:
   RECEIPT_DELAY:
   RPC_CORS:
+  RPC_JWT_PUBLIC_KEY_FILE:
   RPC_JWT_SECRET_FILE:
   RPC_MAX_ANSWER_MIB:
   RPC_MAX_LOGS:
@@ -83,6 +86,7 @@ services:
       - {type: bind, source: "${GENESIS_FILE:-/dev/null}", target: /host/genesis_file, read_only: true}
       - {type: bind, source: "${KEY_PASSWORD_FILE:-/dev/null}", target: /host/key_password_file, read_only: true}
       - {type: bind, source: "${READ_TOKEN_FILE:-/dev/null}", target: /host/read_token_file, read_only: true}
+      - {type: bind, source: "${RPC_JWT_PUBLIC_KEY_FILE:-/dev/null}", target: /host/rpc_jwt_public_key_file, read_only: true}
       - {type: bind, source: "${RPC_JWT_SECRET_FILE:-/dev/null}", target: /host/rpc_jwt_secret_file, read_only: true}
       - {type: bind, source: "${RPC_TOKEN_FILE:-/dev/null}", target: /host/rpc_token_file, read_only: true}
       - {type: bind, source: "${TLS_CERT_FILE:-/dev/null}", target: /host/tls_cert_file, read_only: true}

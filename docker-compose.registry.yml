@@ -30,6 +30,7 @@ x-node-settings: &node-settings
   OTEL_TRACES_SAMPLER_ARG:
   READ_TOKEN_FILE:
   RPC_CORS:
+  RPC_JWT_PUBLIC_KEY_FILE:
   RPC_JWT_SECRET_FILE:
   RPC_MAX_ANSWER_MIB:
   RPC_MAX_LOGS:
@@ -47,11 +48,14 @@ x-node-settings: &node-settings
 x-gateway-settings: &gateway-settings
   CA_FILE:
   DEV_ACCOUNTS:
+  GATEWAY_JWT_PUBLIC_KEY_FILE:
   GATEWAY_JWT_SECRET_FILE:
   GATEWAY_METHODS:
   GATEWAY_STOP_DELAY:
   GATEWAY_TOKEN_FILE:
   HISTORY_URL:
+  JWT_AUDIENCE:
+  JWT_ISSUER:
   LOG_FORMAT:
   NODE_ENV:
   NO_PROXY:
@@ -250,11 +254,13 @@ services:
       - {type: bind, source: "${BACKUP_CREDENTIALS_FILE:-/dev/null}", target: /host/backup_credentials_file, read_only: true}
       - {type: bind, source: "${BACKUP_PASSWORD_FILE:-/dev/null}", target: /host/backup_password_file, read_only: true}
       - {type: bind, source: "${CA_FILE:-/dev/null}", target: /host/ca_file, read_only: true}
+      - {type: bind, source: "${GATEWAY_JWT_PUBLIC_KEY_FILE:-/dev/null}", target: /host/gateway_jwt_public_key_file, read_only: true}
       - {type: bind, source: "${GATEWAY_JWT_SECRET_FILE:-/dev/null}", target: /host/gateway_jwt_secret_file, read_only: true}
       - {type: bind, source: "${GATEWAY_TOKEN_FILE:-/dev/null}", target: /host/gateway_token_file, read_only: true}
       - {type: bind, source: "${GENESIS_TEMPLATE_FILE:-/dev/null}", target: /host/genesis_template_file, read_only: true}
       - {type: bind, source: "${KEY_PASSWORD_FILE:-/dev/null}", target: /host/key_password_file, read_only: true}
       - {type: bind, source: "${READ_TOKEN_FILE:-/dev/null}", target: /host/read_token_file, read_only: true}
+      - {type: bind, source: "${RPC_JWT_PUBLIC_KEY_FILE:-/dev/null}", target: /host/rpc_jwt_public_key_file, read_only: true}
       - {type: bind, source: "${RPC_JWT_SECRET_FILE:-/dev/null}", target: /host/rpc_jwt_secret_file, read_only: true}
       - {type: bind, source: "${RPC_TOKEN_FILE:-/dev/null}", target: /host/rpc_token_file, read_only: true}
       - {type: bind, source: "${TLS_CERT_FILE:-/dev/null}", target: /host/tls_cert_file, read_only: true}

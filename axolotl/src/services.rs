@@ -110,7 +110,9 @@ fn start<S: Service>(
                 &help,
                 |name| sources.catalogue.has(S::ROLE, name),
             );
-            let warnings = [S::warnings(&config), unread].concat();
+            let exposed_files = S::exposed_files(&config, &values);
+            let exposed_files = exposed_files.iter().map(ToString::to_string).collect();
+            let warnings = [S::warnings(&config), exposed_files, unread].concat();
             drop(settings);
             return Ok(run(config, &warnings));
         }

@@ -512,7 +512,7 @@ impl Client {
             }
         };
         let (url, response) = urls.send(Retry::Never, STATUS_TIMEOUT, request).await?;
-        let (url, status) = (url.to_owned(), response.status());
+        let (url, status) = (url.to_string(), response.status());
         if status.is_server_error() {
             return Err(StatusError::Failed { url, status });
         }

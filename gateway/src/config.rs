@@ -14,8 +14,11 @@ use axolotl_service::{
     http_url,
     origins::Origins,
     outbound::{Outbound, ProxyUrl},
+    refusals::Refusals,
     registry_urls::RegistryUrls,
-    rpc_access::{AllowedMethods, Exposure, Republishing, RpcAccess, TokenFile},
+    rpc_access::{
+        AllowedMethods, ExpectedClaims, Exposure, JwtIssuer, Republishing, RpcAccess, TokenFile,
+    },
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -116,7 +119,18 @@ pub struct GatewayArgs {
     )]
     #[arg(add = Input::File, add = Security, add = NonEmpty)]
     pub jwt_secret: Option<PathBuf>,
-    /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, or `*` for all.
+    /// File with the public key (PEM) or the JWKS of an outside issuer, whose JSON Web Tokens (RS256, ES256) the gateway
+    /// then also accepts, for the methods in their claim `permissions`. Reloaded without a restart.
+    #[arg(long, env = "GATEWAY_JWT_PUBLIC_KEY_FILE", value_name = "FILE")]
+    #[arg(add = Input::Reloaded, add = Security, add = NonEmpty)]
+    pub jwt_public_key_file: Option<PathBuf>,
+    /// The claim `iss` that such tokens must have; required with a JWKS.
+    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = Security)]
+    pub jwt_issuer: Option<String>,
+    /// The claim `aud` that such tokens must have; required with a JWKS.
+    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = Security)]
+    pub jwt_audience: Option<String>,
+    /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all.
     #[arg(
         long,
         env = "GATEWAY_METHODS",
@@ -316,6 +330,16 @@ impl Service for GatewayArgs {
                 "it is read for each request, so it cannot be a pipe",
             );
         }
+
+        let expected = ExpectedClaims {
+            issuer: self.jwt_issuer,
+            audience: self.jwt_audience,
+        };
+        let key_file = self.jwt_public_key_file.as_deref();
+        if expected.is_any_set() && key_file.is_none() {
+            faults.add("JWT_ISSUER and JWT_AUDIENCE need GATEWAY_JWT_PUBLIC_KEY_FILE");
+        }
+
         Some(Config {
             listen: SocketAddr::new(self.bind_addr, self.port),
             registry,
@@ -332,7 +356,11 @@ impl Service for GatewayArgs {
             access: RpcAccess {
                 token: faults.load("GATEWAY_TOKEN_FILE", self.token.as_deref(), TokenFile::open),
                 jwt: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
+                issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
+                    JwtIssuer::open(file, expected)
+                }),
                 methods: self.methods,
+                refusals: Refusals::default(),
             },
             node_token: self.node_token.and_then(|path| node_token(&path, faults)),
             read_token_file: self.read_token_file,

@@ -1,11 +1,16 @@
-//! The decoders of what clients send, for the list of all decoders in `tests/decoders`; nothing else uses them.
+//! The decoders of what clients and old nodes send, for the list of all decoders in `tests/decoders`; nothing else uses them.
 
 use alloy_primitives::{Address, Bytes as Data};
 use alloy_rpc_types_eth::TransactionRequest;
 use axolotl_common::{Height, Origin};
 use bytes::Bytes;
 
-use super::{call::Calls, history::plan::Plan, http::beneficiary, typed_data};
+use super::{
+    call::Calls,
+    history::{answer::RawResult, plan::Plan},
+    http::beneficiary,
+    typed_data,
+};
 
 /// Reads the body of a request and the parameters of its calls; `None` where it is left to a node.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
@@ -29,4 +34,12 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
 pub fn faucet(body: &[u8]) -> Option<Vec<u8>> {
     let address = beneficiary(body).ok()?;
     Some(format!("{{\"address\":\"{address}\"}}").into_bytes())
+}
+
+/// Reads an old node's answer as the result of each kind of call. Returns it unless it is refused.
+pub fn old_answer(answer: &[u8]) -> Option<Vec<u8>> {
+    if let Ok(result) = RawResult::read(&Bytes::copy_from_slice(answer))? {
+        let _ = (result.is_null(), result.block_number(), result.items());
+    }
+    Some(answer.to_vec())
 }

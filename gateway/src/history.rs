@@ -16,7 +16,7 @@
 //!
 //! A follower without `HISTORY_URL` takes its upstreams for the old node, under the same rules.
 
-mod answer;
+pub(crate) mod answer;
 mod index;
 mod lookup;
 pub(crate) mod monitor;

@@ -8,14 +8,14 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::error::RpcError;
-use axolotl_service::basic_auth::redacted;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
         Body, Connection,
         websocket::{is_requested, upgrade},
     },
-    rpc_access::{Grant, challenge},
+    refusals::Requester,
+    rpc_access::{Grant, Unauthorized, challenge},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
@@ -111,7 +111,7 @@ async fn status(State(gateway): State<Gateway>) -> Response {
     let unready = nodes
         .iter()
         .filter(|node| node.address().is_none() || !node.is_ready());
-    let unready = Vec::from_iter(unready.map(|node| redacted(&node.place.name)));
+    let unready = Vec::from_iter(unready.map(|node| &node.place.name));
     if !unready.is_empty() {
         status["unready_nodes"] = json!(unready);
     }
@@ -140,11 +140,17 @@ fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> 
 }
 
 /// Returns the rights of a request, or refuses one that may not use the gateway.
-fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<Grant, (StatusCode, RpcError)> {
-    check_origin(gateway, headers).map_err(|refusal| (StatusCode::FORBIDDEN, refusal))?;
-    let admitted = gateway
-        .access
-        .admit_from(&gateway.origins, headers, SystemTime::now());
+fn admit(gateway: &Gateway, request: &Request) -> Result<Grant, (StatusCode, RpcError)> {
+    let (access, headers) = (&gateway.access, request.headers());
+    let address = request.extensions().get().map(Connection::address);
+
+    if let Err(refusal) = check_origin(gateway, headers) {
+        let reason = Unauthorized::OriginNotListed.code();
+        access.refusals.note(reason, Requester::at(address));
+        return Err((StatusCode::FORBIDDEN, refusal));
+    }
+
+    let admitted = access.admit_from(&gateway.origins, headers, address, SystemTime::now());
     admitted.map_err(|why| {
         let error = RpcError::invalid_request(why.to_string()).because(why.code());
         (StatusCode::UNAUTHORIZED, error)
@@ -183,7 +189,7 @@ async fn greet(
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return GREETING.into_response();
     };
-    let grant = match admit(&gateway, request.headers()) {
+    let grant = match admit(&gateway, &request) {
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
@@ -233,7 +239,7 @@ async fn answer(
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
-    let grant = match admit(&gateway, request.headers()) {
+    let grant = match admit(&gateway, &request) {
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
@@ -308,7 +314,7 @@ pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
 async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
     let given = async {
         let numeric = |(status, why): (StatusCode, RpcError)| (status.as_u16(), why.message);
-        let grant = admit(&gateway, request.headers()).map_err(numeric)?;
+        let grant = admit(&gateway, &request).map_err(numeric)?;
         let is_allowed = grant.allows(FAUCET_METHOD);
         grant.count(is_allowed);
         if !is_allowed {

@@ -3,7 +3,7 @@
 use std::{ops::Deref, sync::atomic::AtomicU64, time::Duration};
 
 use axolotl_metrics::{CALL_BUCKETS, Catalog, Declaration, declarations};
-use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
+use axolotl_service::{proc_fs, refusals::Refusals, rpc_access::TokenMetrics, tls::Expiry};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::encode,
@@ -174,6 +174,11 @@ impl Metrics {
         tokens.declare(&mut Catalog::new(&mut registry));
     }
 
+    pub(crate) fn add_refusals(&self, refusals: &Refusals) {
+        let mut registry = self.registry.lock();
+        refusals.declare(&mut Catalog::new(&mut registry));
+    }
+
     /// Returns the text form with current values.
     pub(crate) fn text(&self, nodes: &Nodes) -> String {
         self.nodes.set(nodes.count() as u64);
@@ -192,6 +197,7 @@ pub fn declared_metrics() -> Vec<Declaration> {
         Series::default().declare(catalog);
         Expiry::default().declare(catalog);
         TokenMetrics::default().declare(catalog);
+        Refusals::default().declare(catalog);
     })
 }
 

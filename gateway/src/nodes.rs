@@ -12,7 +12,7 @@ use std::{
 use alloy_primitives::Address;
 use axolotl_common::{Height, Origin, head_mark::HeadMark, registry_api::HistoryFloor};
 use axolotl_jsonrpc::subscriptions::MAX_LAG;
-use axolotl_service::basic_auth::redacted;
+use axolotl_service::url_secrets;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
@@ -239,7 +239,7 @@ impl Nodes {
     pub(crate) fn found(&self, node: &Node, address: &str, head: HeadMark) {
         node.note_head(head);
         if node.set_address(Some(address.into())) {
-            tracing::info!(node = %node.place.name, address = redacted(address), height = head.height(), "node is responding");
+            tracing::info!(node = %node.place.name, address = url_secrets::shown(address), height = head.height(), "node is responding");
             self.returned.send_modify(|count| *count += 1);
         }
     }

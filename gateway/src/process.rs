@@ -70,8 +70,9 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let exists = |method: &str| routing(method).is_some();
     if let Some(tokens) = &config.access.token {
         gateway.relay.metrics.add_tokens(tokens.metrics());
-        tokio::spawn(tokens.clone().keep_current(exists));
     }
+    gateway.relay.metrics.add_refusals(&config.access.refusals);
+    tokio::spawn(config.access.clone().keep_current(exists));
     if let Some(tokens) = &config.node_token {
         tokio::spawn(tokens.clone().keep_current(exists));
     }

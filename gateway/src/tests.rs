@@ -702,6 +702,27 @@ async fn a_filter_waits_for_blocks_that_no_node_has() {
 }
 
 #[tokio::test]
+async fn the_status_names_nodes_without_the_keys_in_their_urls() {
+    let urls = "http://127.0.0.1:1/v3/hunter2,http://ann:hunter2@127.0.0.1:1/?key=hunter2";
+    let client = Client::of(&GatewayArgs::from_flags(&["--nodes", urls]).unwrap());
+    let warnings = &client.gateway.warnings;
+    until("the warnings", || warnings.borrow().len() >= 2).await;
+
+    let response = client.http.get(format!("{}/status", client.url)).send();
+    let status: Value = response
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap()
+        .parse()
+        .unwrap();
+    assert!(!status.to_string().contains("hunter2"), "{status}");
+    let names = ["http://127.0.0.1:1/…", "http://127.0.0.1:1/… (2)"];
+    assert_eq!(status["unready_nodes"], json!(names));
+}
+
+#[tokio::test]
 async fn clients_show_a_token_and_nodes_get_their_own() {
     let node = Node::start(1);
     let client = Client::with(&[&node], |args| {

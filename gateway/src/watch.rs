@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::Hash;
-use axolotl_service::{basic_auth::redacted, registry_urls::RegistryUrls, tls::Expiry};
+use axolotl_service::{registry_urls::RegistryUrls, tls::Expiry, url_secrets};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
@@ -58,6 +58,17 @@ pub(crate) struct Watch {
     log: WarningLog,
 }
 
+/// Returns the name of an entry of `GATEWAY_NODES`, which anybody can read in `/status`. URLs that differ only in their
+/// secret parts are numbered, because names must be unique.
+fn name_of_configured(urls: &[String], index: usize) -> String {
+    let name = url_secrets::shown(&urls[index]);
+    let has_same_name = |url: &&String| url_secrets::shown(url) == name;
+    match urls[..index].iter().filter(has_same_name).count() {
+        0 => name,
+        earlier => format!("{name} ({})", earlier + 1),
+    }
+}
+
 impl Watch {
     pub(crate) fn new(
         gateway: Gateway,
@@ -65,12 +76,16 @@ impl Watch {
         saved: Option<Pin>,
         certificate: Expiry,
     ) -> Self {
-        let named = config.nodes.iter().map(|url| NodeEndpoints {
-            name: redacted(url),
-            urls: vec![url.to_owned()],
-            peer_id: None,
-            is_observer: false,
-        });
+        let named = config
+            .nodes
+            .iter()
+            .enumerate()
+            .map(|(index, url)| NodeEndpoints {
+                name: name_of_configured(&config.nodes, index),
+                urls: vec![url.to_owned()],
+                peer_id: None,
+                is_observer: false,
+            });
         let named: Vec<NodeEndpoints> = named.collect();
         let listed = config.registry.as_ref().and(saved.as_ref());
 

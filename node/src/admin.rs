@@ -11,7 +11,8 @@ use axolotl_common::{
 };
 use axolotl_service::{
     host_names,
-    http_server::{ConnectionLimits, Connections, HttpServer, share_of_open_files},
+    http_server::{Connection, ConnectionLimits, Connections, HttpServer, share_of_open_files},
+    refusals::{Refusals, Requester},
     rpc_access::{Republishing, TokenFile},
 };
 use axum::{
@@ -99,12 +100,13 @@ pub fn router(
     status: StatusSource,
     metrics: MetricsSource,
     read_token: Option<TokenFile>,
+    refusals: Refusals,
     republishing: Option<Republishing>,
 ) -> Router {
     Router::new()
         .route("/metrics", get(metrics_text))
         .route("/status", get(node_status))
-        .route_layer(from_fn_with_state(read_token, readers_only))
+        .route_layer(from_fn_with_state((read_token, refusals), readers_only))
         .route("/livez", get(livez))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
@@ -128,7 +130,7 @@ fn is_for_foreign_page(headers: &HeaderMap) -> bool {
 
 /// Refuses requests that do not show the token, and those for pages of others.
 async fn readers_only(
-    State(token): State<Option<TokenFile>>,
+    State((token, refusals)): State<(Option<TokenFile>, Refusals)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -141,7 +143,11 @@ async fn readers_only(
         return next.run(request).await;
     }
     let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
-    let mut refused = problem(StatusCode::UNAUTHORIZED, Notice::new("read_token", text));
+    let why = Notice::new("read_token", text);
+    let address = request.extensions().get().map(Connection::address);
+    refusals.note(&why.code, Requester::at(address));
+
+    let mut refused = problem(StatusCode::UNAUTHORIZED, why);
     let scheme = HeaderValue::from_static("Bearer");
     refused
         .headers_mut()

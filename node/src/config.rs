@@ -37,7 +37,7 @@ use axolotl_settings::{
 use axolotl_storage::DataDir;
 use clap::{ArgAction, Args};
 
-pub use follow::{FollowSettings, UpstreamUrl};
+pub use follow::FollowSettings;
 pub use history::{Lookups, Retention};
 
 pub use traces::TraceSettings;

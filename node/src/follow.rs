@@ -14,6 +14,7 @@ mod forward;
 mod front;
 pub(crate) mod genesis;
 mod health;
+pub(crate) mod response;
 mod roster;
 mod source;
 mod timeline;

@@ -23,6 +23,8 @@ mod backfill;
 mod catch_up;
 pub mod config;
 mod follow;
+#[doc(hidden)]
+pub mod fuzzing;
 mod hang;
 mod health;
 mod history;

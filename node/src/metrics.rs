@@ -22,7 +22,7 @@ use axolotl_engine::engine::EngineMetrics;
 use axolotl_gateway::EmbeddedMetrics;
 use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
 use axolotl_rpc::RpcMetrics;
-use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
+use axolotl_service::{proc_fs, refusals::Refusals, rpc_access::TokenMetrics, tls::Expiry};
 use axolotl_txpool::PoolCounters;
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -379,6 +379,7 @@ pub fn declared() -> Vec<Declaration> {
         Spans::default().declare(catalog);
         Expiry::default().declare(catalog);
         TokenMetrics::default().declare(catalog);
+        Refusals::default().declare(catalog);
         EmbeddedMetrics::default().declare(catalog);
     })
 }

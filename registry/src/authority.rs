@@ -17,7 +17,7 @@ use axolotl_common::{
     tokens::Token,
 };
 use axolotl_service::{
-    rpc_access::{TokenFile, TokenFileFault},
+    rpc_access::{TokenFile, TokenFileFault, TokenFormat},
     user_file,
 };
 use zeroize::Zeroizing;
@@ -240,8 +240,11 @@ pub fn load_or_make_key(
 ///
 /// # Errors
 /// When the file cannot be read, holds no token, or has an invalid line.
-pub fn read_bearer_token(path: &Path) -> Result<Option<TokenFile>, SecretError> {
-    match TokenFile::open_plain(path) {
+pub fn read_bearer_token(
+    path: &Path,
+    format: TokenFormat,
+) -> Result<Option<TokenFile>, SecretError> {
+    match TokenFile::open_as(path, format) {
         Ok(tokens) => Ok(Some(tokens)),
         Err(TokenFileFault::Io(error)) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(fault) => Err(SecretError::Tokens {
@@ -255,12 +258,15 @@ pub fn read_bearer_token(path: &Path) -> Result<Option<TokenFile>, SecretError> 
 ///
 /// # Errors
 /// When the file can neither be read nor written.
-pub fn read_or_make_bearer_token(path: &Path) -> Result<TokenFile, SecretError> {
-    if let Some(token) = read_bearer_token(path)? {
+pub fn read_or_make_bearer_token(
+    path: &Path,
+    format: TokenFormat,
+) -> Result<TokenFile, SecretError> {
+    if let Some(token) = read_bearer_token(path, format)? {
         return Ok(token);
     }
     write_if_absent(path, 0o400, hex::encode(random_bytes::<32>()).as_bytes())?;
-    read_bearer_token(path)?.ok_or_else(|| SecretError::Content {
+    read_bearer_token(path, format)?.ok_or_else(|| SecretError::Content {
         path: path.to_owned(),
         fault: ContentFault::Vanished,
     })
@@ -324,22 +330,25 @@ mod tests {
     fn an_admin_token_is_made_or_read() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("admin_token");
-        let token = read_or_make_bearer_token(&path).unwrap();
+        let token = read_or_make_bearer_token(&path, TokenFormat::Admin).unwrap();
         assert_eq!(mode(&path), 0o400);
-        let again = read_or_make_bearer_token(&path).unwrap();
+        let again = read_or_make_bearer_token(&path, TokenFormat::Admin).unwrap();
         assert!(token.grant(again.outgoing().unwrap().reveal()).is_some());
         assert!(token.grant("").is_none() && token.grant(&"0".repeat(64)).is_none());
 
         let given = dir.path().join("given");
         fs::write(&given, "a token of the operator\n").unwrap();
-        assert!(read_or_make_bearer_token(&given).is_err(), "spaces");
+        assert!(
+            read_or_make_bearer_token(&given, TokenFormat::Admin).is_err(),
+            "spaces"
+        );
         for secret in [
             "operators-own-token",
             "#starts-like-a-comment",
             "eth_looksLikeAMethod",
         ] {
             fs::write(&given, format!("\n {secret}\r\n")).unwrap();
-            let token = read_or_make_bearer_token(&given).unwrap();
+            let token = read_or_make_bearer_token(&given, TokenFormat::Admin).unwrap();
             assert!(token.grant(secret).is_some(), "{secret}");
         }
     }

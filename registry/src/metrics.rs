@@ -19,7 +19,7 @@ use axolotl_registry_core::features::{
     backups::types::StoredBackup,
     health::conditions::{QuorumMargin, planned_absences},
 };
-use axolotl_service::tls::Expiry;
+use axolotl_service::{refusals::Refusals, tls::Expiry};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
@@ -128,6 +128,7 @@ struct Series {
     events: Family<EventLabels, Counter>,
     nodes: Family<StateLabel, Level>,
     responses: Family<StatusLabel, Counter>,
+    refusals: Refusals,
     heartbeats: Counter,
     restarts: Counter,
     runtime_errors: Family<CodeLabel, Counter>,
@@ -165,6 +166,7 @@ impl Default for Series {
             events: Family::default(),
             nodes: Family::default(),
             responses: Family::default(),
+            refusals: Refusals::default(),
             heartbeats: Counter::default(),
             restarts: Counter::default(),
             runtime_errors: Family::default(),
@@ -200,6 +202,7 @@ impl Default for Series {
 
 impl Series {
     fn declare(&self, catalog: &mut Catalog<'_>) {
+        self.refusals.declare(catalog);
         catalog.counter(
             "axolotl_registry_events_total",
             &["kind", "code"],
@@ -574,6 +577,11 @@ impl Metrics {
     pub fn answered(&self, status: u16) {
         let label = StatusLabel { status };
         self.series.responses.get_or_create(&label).inc();
+    }
+
+    /// Returns where refused credentials are noted.
+    pub fn refusals(&self) -> &Refusals {
+        &self.series.refusals
     }
 
     /// Counts a heartbeat.

@@ -62,7 +62,12 @@ const COMMON: [(&str, &str, &str, Of); 8] = [
         Of::Every,
     ),
     ("400", "Unreadable", "malformed body or header", Of::Sending),
-    ("403", "Foreign", "cross-origin request", Of::Sending),
+    (
+        "403",
+        "Foreign",
+        "cross-origin request, or a credential that is limited to other calls",
+        Of::Every,
+    ),
     (
         "413",
         "TooLarge",

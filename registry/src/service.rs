@@ -9,6 +9,8 @@
 //! Callers pass their input as a closure to [`Registry::call`], [`Registry::input`] or [`Registry::with_core`]. A method of its own
 //! exists only where the shell adds something: the store, a signature, randomness or a fencing check.
 
+mod audit_quotas;
+mod audit_trail;
 mod backups;
 mod data;
 mod engine;
@@ -42,7 +44,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     CallError, ClockReadings, ControlStream, Core, CoreSettings, InputOutcome, Now, SentDirectives,
-    VerifiedCaller,
+    VerifiedCaller, check_access,
     instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Plan, PlanAction},
 };
@@ -51,7 +53,9 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::audit_trail::{AuditedCall, Repetition};
 use self::{
+    audit_trail::AuditTrail,
     lanes::{Lane, Lanes},
     lease_watch::LeaseWatch,
     outside::Outside,
@@ -118,9 +122,19 @@ impl ServiceError {
     }
 }
 
+/// How far the registry trusts the key of a node. A key that is unknown or barred has no standing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyStanding {
+    /// The node is, or was, on record.
+    Registered,
+    /// The node has a seat, or may get one.
+    Trusted,
+}
+
 struct Owned {
     core: Core,
     store: Store,
+    audit_trail: AuditTrail,
     /// Time in the last ticket for a backup.
     last_ticket_ms: u64,
     lease_watch: Option<LeaseWatch>,
@@ -158,12 +172,16 @@ impl Registry {
                 .values_mut()
                 .for_each(|data| data.ordered = None);
         }
+        let audit_trail = AuditTrail::new(&stored.audit_trail);
+        let last_entry_id = stored.audit_trail.last_key_value().map(|(key, _)| key.id);
+
         let opened = Core::open(stored, setup.core, StartId::generate(), outside.at());
         let InputOutcome {
             effects,
             answer: mut core,
         } = opened.map_err(CallError::from)?;
         outside.perform(&mut store, effects)?;
+        core.skip_event_ids_up_to(last_entry_id.unwrap_or_default());
         match store.events_after(0, MAX_EVENTS) {
             Ok(events) => core.restore_from_events(&events),
             // Healing does not depend on them.
@@ -174,6 +192,7 @@ impl Registry {
         let owned = Mutex::new(Owned {
             core,
             store,
+            audit_trail,
             last_ticket_ms: 0,
             lease_watch: None,
         });
@@ -233,16 +252,27 @@ impl Registry {
         pid != 0 && pid == self.0.outside.archiver.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn standing_of(&self, key: &PublicKey) -> Option<KeyStanding> {
+        self.0.outside.key_standings.borrow().get(key).copied()
+    }
+
+    /// Waits until a key has less than the standing `needed`.
+    pub(crate) async fn standing_lost(&self, key: PublicKey, needed: KeyStanding) {
+        let mut standings = self.0.outside.key_standings.subscribe();
+        // Cannot fail: this handle holds the sender.
+        let _ = standings
+            .wait_for(|all| all.get(&key) < Some(&needed))
+            .await;
+    }
+
     /// Whether a node with this key is, or was, on record.
     pub fn knows(&self, key: &PublicKey) -> bool {
-        let known = self.0.outside.known.read();
-        known.contains_key(key)
+        self.standing_of(key).is_some()
     }
 
     /// Whether a node with this key has a seat, or may get one.
     pub fn trusts(&self, key: &PublicKey) -> bool {
-        let known = self.0.outside.known.read();
-        known.get(key) == Some(&true)
+        self.standing_of(key) == Some(KeyStanding::Trusted)
     }
 
     /// Returns a handle whose inputs wait in this lane.
@@ -458,7 +488,15 @@ impl Registry {
     /// `POST /disk-full`.
     pub async fn disk_full(&self, signed: VerifiedCaller) -> Result<(), ServiceError> {
         self.of_node(&signed.key)
-            .call(move |core, at| core.nodes().report_full_disk(at, signed))
+            .run(move |owned, outside| {
+                let state = owned.core.state();
+                if let Some(node) = state.nodes.by_key(&signed.key) {
+                    check_access(state, &node.record).map_err(CallError::from)?;
+                }
+
+                let outcome = owned.core.nodes().report_full_disk(outside.at(), signed);
+                Ok(owned.settle(outside, outcome)??)
+            })
             .await
     }
 
@@ -529,12 +567,10 @@ impl Registry {
     /// Returns events after `id`, oldest first, a limited number at a time.
     pub async fn events_after(&self, id: u64) -> Result<Vec<Event>, ServiceError> {
         self.for_readers()
-            .run(move |owned, _| {
-                Ok(admin_events::merged_after(
-                    &owned.store,
-                    id,
-                    EVENTS_PER_READ,
-                )?)
+            .run(move |owned, outside| {
+                let mut events = admin_events::merged_after(&owned.store, id, EVENTS_PER_READ)?;
+                outside.open_entries.hold_back(&mut events);
+                Ok(events)
             })
             .await
     }

@@ -308,7 +308,8 @@ impl Store {
             .collect()
     }
 
-    /// Returns everything except for the events.
+    /// Returns everything that a restore may need. Only the other events and the entries that
+    /// describe this store or its process are left out.
     ///
     /// # Errors
     /// When the store fails.
@@ -350,6 +351,7 @@ impl Store {
             zone_maintenance: self.get_meta("maintenance")?,
             highest_certificate: self.get_meta("certified")?,
             epoch_end_certificates: self.epoch_ends()?,
+            audit_trail: admin_events::load(self)?,
         })
     }
 

@@ -12,7 +12,7 @@ use axolotl_registry::{
     replica::{Leadership, metrics::ReplicaMetrics},
 };
 use axolotl_registry_server::app::App;
-use axolotl_service::{control_socket, http_client};
+use axolotl_service::{control_socket, http_client, rpc_access::TokenFormat};
 use reqwest::{Client, Response};
 use serde_json::json;
 use tokio::sync::watch;
@@ -102,8 +102,22 @@ async fn events_name_the_actor_and_outlast_a_restart() {
         (OLD, "/tokens/rotate", json!({})),
         ("not-one-of-the-tokens", "/scale", json!({})),
         (OLD, "/backup/progress", json!({})),
-        (OLD, "/maintenance/begin", json!({"zone": "m1"})),
-        (OLD, "/maintenance/begin", json!({"zone": "m1"})),
+        (
+            OLD,
+            "/maintenance/begin",
+            json!({"zone": "m1", "duration_s": 3600}),
+        ),
+        (
+            OLD,
+            "/maintenance/begin",
+            json!({"zone": "m1", "duration_s": 3600}),
+        ),
+        (NEW, "/maintenance/end", json!({"zone": "m1"})),
+        (
+            OLD,
+            "/maintenance/begin",
+            json!({"zone": "m1", "duration_s": 3600}),
+        ),
         (NEW, "/backup/registry", json!({"password": OLD})),
     ] {
         let request = api.http.post(format!("{}{path}", api.url));
@@ -127,9 +141,16 @@ async fn events_name_the_actor_and_outlast_a_restart() {
             json!([event.actor, data["path"], data["body"]])
         })
         .collect();
+    let begin = r#"{"dry_run":false,"duration_s":3600,"zone":"m1"}"#;
     let expected = [
         json!(["ann", "/tokens/rotate", null]),
-        json!(["ann", "/maintenance/begin", r#"{"zone":"m1"}"#]),
+        json!(["ann", "/maintenance/begin", begin]),
+        json!([
+            "bob",
+            "/maintenance/end",
+            r#"{"dry_run":false,"zone":"m1"}"#
+        ]),
+        json!(["ann", "/maintenance/begin", begin]),
         json!(["bob", "/backup/registry", null]),
         json!(["bob", "/backup", null]),
         json!(["bob", "/tokens/{id}", null]),
@@ -143,7 +164,9 @@ async fn sockets_name_their_user_also_through_a_standby_but_not_the_archiver() {
     let dir = tempfile::tempdir().unwrap();
     let app = App::start(config(dir.path(), &[])).await.unwrap();
     let (api, registry) = (Calls::new(app.address(), dir.path()), app.registry());
-    let tokens = read_bearer_token(&api.admin_token).unwrap().unwrap();
+    let tokens = read_bearer_token(&api.admin_token, TokenFormat::Admin)
+        .unwrap()
+        .unwrap();
     let leadership = watch::Sender::new(Leadership::Other(api.url.parse().unwrap(), 1));
     let routes = standby::router(Forwarder {
         http: api.http.clone(),

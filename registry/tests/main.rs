@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod actors;
+mod audit;
 mod backup;
 mod codes;
 mod continuous_backup;

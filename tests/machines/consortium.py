@@ -199,10 +199,7 @@ def approve(members):
 @contextmanager
 def transfers(members, max_gap=MAX_GAP_SECONDS, recoveries=0):
     """Each member sends through its gateways in turn. Afterwards all must have every receipt, and so many quorums were recovered."""
-
-    def count_recoveries():
-        return members[-1].axolotl("axolotl owner history --json").count('"recovery"')
-
+    count_recoveries = lambda: members[-1].axolotl("axolotl owner history --json").count('"recovery"')  # noqa: E731
     recoveries += count_recoveries()
     receipts, times, is_done = [], [time.monotonic()], threading.Event()
 

@@ -5,7 +5,7 @@ mod stage;
 use std::{collections::BTreeMap, process::ExitCode};
 
 use axolotl_client::{options::OutputArgs, output, table};
-use axolotl_settings::{Finding, Launcher, Role, Values, plan};
+use axolotl_settings::{Finding, Launcher, Role, Values, file_modes::ExposedFile, plan};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -152,7 +152,11 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
         of_registry
             .and_then(|values| crate::backup::stored::missing_key(values, &settings.sources)),
     );
-    let Validation { faults, warnings } = match scope.role {
+    let Validation {
+        mut faults,
+        mut warnings,
+        exposed_files,
+    } = match scope.role {
         Some(role) => {
             let mut found = (settings.validate)(role, &values[&role], &settings.sources);
             found
@@ -171,9 +175,23 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
             );
             // The plan's findings already name a gateway that is more open than its nodes.
             let warnings = Vec::new();
-            Validation { faults, warnings }
+            Validation {
+                faults,
+                warnings,
+                exposed_files: values.values().flat_map(ExposedFile::among).collect(),
+            }
         }
     };
+
+    // A start only warns of a writable file, so that an upgrade stops no service.
+    for file in exposed_files {
+        if file.is_writable {
+            faults.push(file.to_string());
+        } else {
+            warnings.push(file.to_string());
+        }
+    }
+
     if scope.output.json {
         let texts = |fatal| {
             findings

@@ -14,7 +14,9 @@ use axolotl_client::{
     output::Usage,
     registry::RegistryClient,
 };
-use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
+use axolotl_service::{
+    http_client::Trust, registry_urls, rpc_access::read_client_token, url_secrets,
+};
 
 use axolotl_settings::{Role, Source, Sources, Value};
 use clap::Args;
@@ -96,7 +98,10 @@ impl From<LocalChain> for Target {
 impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Url { url } => f.write_str(url),
+            Self::Url { url } => {
+                let shown = registry_urls::split(url).map(url_secrets::shown);
+                f.write_str(&Vec::from_iter(shown).join(","))
+            }
             Self::Local(chain) => chain.fmt(f),
         }
     }
@@ -154,8 +159,8 @@ impl ChainArgs {
             (Target::Url { url }, Some(file)) => self
                 .registry
                 .client(url, Some(read_token("--admin-token-file", file)?)),
-            (Target::Url { url }, None) => bail!(Usage(format!(
-                "the registry at {url} needs --admin-token-file; if it should run on this machine, start it, or name it \
+            (Target::Url { .. }, None) => bail!(Usage(format!(
+                "the registry at {target} needs --admin-token-file; if it should run on this machine, start it, or name it \
                  with --home, --docker or --data-dir"
             ))),
         }

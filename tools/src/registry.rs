@@ -25,6 +25,7 @@ use axolotl_registry_server::{
     config::{AlertArgs, DockerFilterArgs, KubernetesArgs},
     process,
 };
+use axolotl_service::rpc_access::TokenFormat;
 use axolotl_settings::Sources;
 use clap::Subcommand;
 use serde_json::json;
@@ -250,7 +251,7 @@ fn admin_token(mut args: TokenArgs, sources: &Sources) -> anyhow::Result<String>
         args.follow(&ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?);
     }
     let path = args.path();
-    let token = read_bearer_token(&path)?
+    let token = read_bearer_token(&path, TokenFormat::Admin)?
         .and_then(|file| file.outgoing())
         .with_context(|| {
             format!(

@@ -2,13 +2,14 @@
 
 pub(crate) mod entries;
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::bail;
 use axolotl_client::output::{self, Usage};
 use axolotl_registry_server::config::NodeSettings;
 use axolotl_settings::{
-    Finding, Role, Service, Source, Sources, Value, Values, marks::Input, path::is_pipe, plan,
+    Finding, Role, Service, Source, Sources, Value, Values, file_modes::ExposedFile, marks::Input,
+    path::is_pipe, plan,
 };
 
 /// The settings of this process, and what only the whole program knows about them.
@@ -27,6 +28,8 @@ pub struct Validation {
     pub faults: Vec<String>,
     /// What it logs, if it starts.
     pub warnings: Vec<String>,
+    /// Its secret files that other users can read or write.
+    pub exposed_files: BTreeSet<ExposedFile>,
 }
 
 impl Validation {
@@ -36,10 +39,12 @@ impl Validation {
             Ok(config) => Self {
                 faults: Vec::new(),
                 warnings: S::warnings(&config),
+                exposed_files: S::exposed_files(&config, values),
             },
             Err(faults) => Self {
                 faults: faults.lines,
                 warnings: Vec::new(),
+                exposed_files: ExposedFile::among(values).collect(),
             },
         }
     }

@@ -1,5 +1,7 @@
 //! `axolotl config`, and what a service says about settings that it cannot use.
 
+use std::{fs, os::unix::fs::PermissionsExt};
+
 use serde_json::{Value, json};
 
 use crate::tool::Home;
@@ -395,5 +397,44 @@ async fn one_bad_entry_among_good_ones_is_a_warning_and_alone_a_fault() {
         home.write("a.env", &format!("{name}={bad}"));
         let refused = home.fail(check, 2, &[name]).await;
         assert!(!refused.stderr.contains("secret"), "{refused:#?}");
+    }
+}
+
+#[tokio::test]
+async fn a_secret_that_others_can_write_fails_the_check_and_one_that_they_can_read_warns() {
+    let mut home = Home::new();
+    let file = home.write("token", &"5e".repeat(32));
+    home.set("ADMIN_TOKEN_FILE", file.to_str().unwrap());
+    let set_mode = |mode| fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+
+    for command in ["config check", "config check --role registry"] {
+        set_mode(0o666);
+        home.fail(command, 2, &["ADMIN_TOKEN_FILE=", "can write it"])
+            .await;
+
+        for (mode, warning_count) in [(0o644, 1), (0o640, 0)] {
+            set_mode(mode);
+            let checked = home.json(command).await;
+            let warnings = checked["warnings"].to_string();
+            assert_eq!(
+                warnings.matches("can read it").count(),
+                warning_count,
+                "{checked}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_secrets_of_a_registrys_url_are_not_printed() {
+    let home = Home::new();
+    for url in [
+        "http://ann:hunter2@127.0.0.1:1",
+        "http://127.0.0.1:1/hunter2,http://127.0.0.1:2/?key=hunter2",
+    ] {
+        let said = home
+            .fail(&format!("status --registry {url}"), 1, &["127.0.0.1:1"])
+            .await;
+        assert!(!format!("{said:?}").contains("hunter2"), "{said:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! Runs the `axolotl` program in a directory of its own, with nothing of this process' environment.
 
 use std::{
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Output, Stdio},
     time::Duration,
@@ -59,6 +60,8 @@ impl Home {
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);
         std::fs::write(&path, text).unwrap();
+        // Many are secrets, and a check warns of those that others can read.
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
         path
     }
 

@@ -47,7 +47,7 @@ pub fn split(url: &str) -> (String, Option<HeaderValue>) {
 
 /// Returns a URL for output, without anything between its scheme and its last `@`. It need not be valid: an unescaped `/` or
 /// `#` in the password is a common reason for the error that quotes it.
-pub fn redacted(url: &str) -> String {
+pub(crate) fn redacted(url: &str) -> String {
     let Some((before, after)) = url.rsplit_once('@') else {
         return url.to_owned();
     };

@@ -24,6 +24,7 @@
 //! | [`tls`] | certificates and handshakes of servers |
 //! | [`prefer`] | short answers for clients that poll |
 //! | [`proc_fs`] | what Linux reports about processes |
+//! | [`refusals`] | counts and log lines of refused credentials |
 //! | [`registry_urls`] | failover of a client between registry replicas |
 //! | [`request_id`] | ids of requests, in log lines and answers |
 //! | [`traces`] | spans on their way to a collector |
@@ -53,6 +54,7 @@ pub mod password;
 pub mod pem;
 pub mod prefer;
 pub mod proc_fs;
+pub mod refusals;
 pub mod registry_urls;
 pub mod request_id;
 pub mod rpc_access;

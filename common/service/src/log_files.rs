@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -15,7 +15,8 @@ pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// Interval at which the size of log files is checked.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Opens a log for a new process to append to, starting on a new line.
+/// Opens a log for a new process to append to, starting on a new line. Only its owner can read a new one, since it names
+/// operators and clients.
 ///
 /// # Errors
 /// When the file cannot be opened.
@@ -24,6 +25,7 @@ pub fn open(log: &Path) -> io::Result<File> {
         .create(true)
         .read(true)
         .append(true)
+        .mode(0o600)
         .open(log)?;
     // A full disk may have cut off the last line, and may still be full.
     let (mut last, offset) = ([0], file.metadata()?.len().saturating_sub(1));

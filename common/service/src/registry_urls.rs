@@ -16,7 +16,7 @@ use tokio::{sync::watch, time::timeout};
 use crate::{
     dns::{self, LookupError},
     http_client::{read_body, root_cause},
-    http_url,
+    url_secrets::{self, PrivateUrl},
     user_file::value,
 };
 
@@ -30,11 +30,11 @@ const MAX_PROBLEM_BYTES: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub struct RegistryUrls {
     /// At least one, without trailing slashes.
-    urls: Arc<[String]>,
+    urls: Arc<[PrivateUrl]>,
     current: watch::Sender<usize>,
 }
 
-/// An entry of the list that is not an HTTP URL.
+/// An entry of the list that is not an HTTP URL, without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?}: expected http://host:port or https://host:port, or several such URLs separated by commas"
@@ -70,7 +70,7 @@ pub enum SendError {
 /// Why one replica is unavailable.
 #[derive(Debug)]
 pub struct ReplicaFault {
-    /// The replica's URL.
+    /// The replica's URL, without its secrets.
     pub url: String,
     /// Its status, if it responded.
     pub status: Option<StatusCode>,
@@ -79,7 +79,7 @@ pub struct ReplicaFault {
 }
 
 impl ReplicaFault {
-    async fn new(url: &str, outcome: Result<Response, SendError>, limit: Duration) -> Self {
+    async fn new(url: &PrivateUrl, outcome: Result<Response, SendError>, limit: Duration) -> Self {
         let status = outcome.as_ref().ok().map(Response::status);
         let detail = match outcome {
             Ok(response) => {
@@ -89,7 +89,7 @@ impl ReplicaFault {
             Err(error) => error.to_string(),
         };
         Self {
-            url: url.to_owned(),
+            url: url.to_string(),
             status,
             detail,
         }
@@ -135,11 +135,13 @@ impl FromStr for RegistryUrls {
     type Err = InvalidUrl;
 
     fn from_str(list: &str) -> Result<Self, InvalidUrl> {
-        let check = |url: &str| match http_url::parse(url) {
-            Some(_) if url.contains("://") => Ok(url.trim_end_matches('/').to_owned()),
-            _ => Err(InvalidUrl(url.to_owned())),
+        let check = |url: &str| {
+            let has_scheme = url.contains("://");
+            PrivateUrl::parse(url.trim_end_matches('/'))
+                .filter(|_| has_scheme)
+                .ok_or_else(|| InvalidUrl(url_secrets::shown(url)))
         };
-        let urls: Arc<[String]> = split(list).map(check).collect::<Result<_, _>>()?;
+        let urls: Arc<[PrivateUrl]> = split(list).map(check).collect::<Result<_, _>>()?;
         if urls.is_empty() {
             return Err(InvalidUrl(list.to_owned()));
         }
@@ -148,15 +150,14 @@ impl FromStr for RegistryUrls {
     }
 }
 
-impl fmt::Display for RegistryUrls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.urls.join(","))
-    }
-}
-
 impl RegistryUrls {
+    /// Returns the list with its secrets, for another program's settings.
+    pub fn reveal(&self) -> String {
+        Vec::from_iter(self.urls.iter().map(PrivateUrl::reveal)).join(",")
+    }
+
     /// Returns all URLs, in the order given.
-    pub fn all(&self) -> &[String] {
+    pub fn all(&self) -> &[PrivateUrl] {
         &self.urls
     }
 
@@ -166,7 +167,7 @@ impl RegistryUrls {
     }
 
     /// Returns the URL at which the next request starts.
-    pub fn current(&self) -> &str {
+    pub fn current(&self) -> &PrivateUrl {
         &self.urls[*self.current.borrow()]
     }
 
@@ -182,21 +183,23 @@ impl RegistryUrls {
         retry: Retry,
         limit: Duration,
         mut request: impl FnMut(&str) -> RequestBuilder,
-    ) -> Result<(&str, Response), SendError> {
+    ) -> Result<(&PrivateUrl, Response), SendError> {
         let (first, count) = (*self.current.borrow(), self.urls.len());
         let mut faults = Vec::new();
         for index in (first..count).chain(0..first) {
-            let url = self.urls[index].as_str();
-            let outcome = match timeout(limit, request(url).send()).await {
+            let url = &self.urls[index];
+            let outcome = match timeout(limit, request(url.reveal()).send()).await {
                 Ok(outcome) => outcome.map_err(SendError::Http),
-                Err(_) => Err(dns::unanswered(url).map_or(SendError::Late, SendError::Dns)),
+                Err(_) => {
+                    Err(dns::unanswered(url.reveal()).map_or(SendError::Late, SendError::Dns))
+                }
             };
             if outcome.as_ref().is_ok_and(is_served) {
                 // Only success moves the choice: when all replicas are slow, an open stream is worth keeping.
                 if let Some(fault) = faults.first()
                     && self.current.send_replace(index) != index
                 {
-                    tracing::info!(url, %fault, "switched to another registry replica");
+                    tracing::info!(%url, %fault, "switched to another registry replica");
                 }
             } else if retry == Retry::OtherUrls && self.is_list() {
                 faults.push(ReplicaFault::new(url, outcome, limit).await);
@@ -211,9 +214,9 @@ impl RegistryUrls {
 
     /// Resolves once requests go to another URL than `url`. A stream from a paused or partitioned replica never ends by itself,
     /// so its reader waits for this too.
-    pub async fn switched_from(&self, url: &str) {
+    pub async fn switched_from(&self, url: &PrivateUrl) {
         let mut current = self.current.subscribe();
         // Cannot fail: `self` holds the sender.
-        let _ = current.wait_for(|index| self.urls[*index] != url).await;
+        let _ = current.wait_for(|index| self.urls[*index] != *url).await;
     }
 }

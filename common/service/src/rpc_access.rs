@@ -2,24 +2,33 @@
 //! call everything.
 //!
 //! A caller sends a secret as a bearer token or a Basic password, with each request over HTTP and with the one that opens
-//! a WebSocket. Two kinds are accepted, beside each other where both are set: a token of a file, and a JSON Web Token (RFC
-//! 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API make them.
+//! a WebSocket. Three kinds are accepted, beside each other where several are set:
+//!
+//! - a token of a file;
+//! - a JSON Web Token (RFC 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API
+//!   make them;
+//! - a JSON Web Token of an [outside issuer](JwtIssuer).
 //!
 //! A call must be allowed by the server's list of methods, and by that of its token.
 //!
 //! Admin and read tokens use the same [`TokenFile`].
 
 mod grant;
+mod issuer;
 mod methods;
 mod metrics;
+mod reading;
+mod reloading;
 mod republishing;
 mod token_file;
 mod token_list;
 
 use std::{
     fmt,
+    future::pending,
+    net::IpAddr,
     str::FromStr,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -27,17 +36,24 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, de::DeserializeOwned};
 use sha2::Sha256;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
+use self::grant::ClaimedRights;
 pub use self::{
     grant::Grant,
+    issuer::{ExpectedClaims, JwtIssuer, KeyFileFault},
     methods::{AllowedMethods, NoMethods, UnknownMethod},
     metrics::TokenMetrics,
     republishing::{Exposure, Republishing},
-    token_file::{TokenFile, read_client_token, read_plain_token, unknown_methods},
-    token_list::{TokenFileFault, TokenLineFault},
+    token_file::{TokenFile, TokenHolder, read_client_token, read_plain_token, unknown_methods},
+    token_list::{AdminScope, TokenFileFault, TokenFormat, TokenLineFault},
 };
-use crate::{basic_auth, bearer, origins::Origins};
+use crate::{
+    basic_auth, bearer,
+    origins::Origins,
+    refusals::{Refusals, Requester},
+};
 
 /// Length of the secret that signs JSON Web Tokens, bytes, as the Engine API has it.
 const JWT_SECRET_BYTES: usize = 32;
@@ -58,7 +74,7 @@ pub enum Unauthorized {
     )]
     OriginNotListed,
     /// The secret is neither a current token nor a JSON Web Token with a right signature.
-    #[error("unauthorized: wrong token, or signed with another secret or not by HS256")]
+    #[error("unauthorized: wrong token, or signed with another key or algorithm")]
     Wrong,
     /// The claims of the JSON Web Token lack the time at which it was made.
     #[error("unauthorized: the JSON Web Token has no claim `iat`")]
@@ -69,6 +85,34 @@ pub enum Unauthorized {
          request, and check for clock skew"
     )]
     Stale,
+    /// The issuer's token has expired.
+    #[error("unauthorized: the JSON Web Token has expired")]
+    Expired,
+    /// The issuer's token lacks a claim, or the claim's value is not accepted.
+    #[error(
+        "unauthorized: the JSON Web Token's claim `{0}` is missing, or its value is not accepted"
+    )]
+    Claim(&'static str),
+    /// The file with the issuer's keys has become unreadable or invalid.
+    #[error("unauthorized: the server cannot read its issuer's keys; its log has the cause")]
+    NoIssuerKeys,
+}
+
+/// A reason, and whom it concerns.
+#[derive(Debug)]
+struct Refusal {
+    why: Unauthorized,
+    /// The subject of a token whose signature is valid.
+    jwt_subject: Option<String>,
+}
+
+impl From<Unauthorized> for Refusal {
+    fn from(why: Unauthorized) -> Self {
+        Self {
+            why,
+            jwt_subject: None,
+        }
+    }
 }
 
 impl Unauthorized {
@@ -79,7 +123,9 @@ impl Unauthorized {
             Self::OriginNotListed => "origin_not_listed",
             Self::Wrong => "token_wrong",
             Self::NoTime => "jwt_without_time",
-            Self::Stale => "jwt_stale",
+            Self::Stale | Self::Expired => "jwt_stale",
+            Self::Claim(_) => "jwt_claim",
+            Self::NoIssuerKeys => "jwt_keys_unusable",
         }
     }
 }
@@ -98,13 +144,18 @@ pub struct RpcAccess {
     pub token: Option<TokenFile>,
     /// The secret of JSON Web Tokens.
     pub jwt: Option<JwtSecret>,
+    /// The outside issuer of JSON Web Tokens.
+    pub issuer: Option<JwtIssuer>,
     /// Methods that may be called.
     pub methods: AllowedMethods,
+    /// Where refused requests and denied calls are noted.
+    pub refusals: Refusals,
 }
 
 impl RpcAccess {
-    fn is_open(&self) -> bool {
-        self.token.is_none() && self.jwt.is_none()
+    /// Returns whether callers need no secret.
+    pub fn is_open(&self) -> bool {
+        self.token.is_none() && self.jwt.is_none() && self.issuer.is_none()
     }
 
     /// Checks the secret of a request, and returns its rights. A server that browsers reach calls [`Self::admit_from`].
@@ -112,12 +163,53 @@ impl RpcAccess {
     /// # Errors
     /// When the request must not be answered.
     pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Unauthorized> {
+        self.check(headers, now).map_err(|refusal| refusal.why)
+    }
+
+    /// As [`Self::admit`], but refuses a password that a browser may have added by itself for a page that is not listed.
+    /// Refusals are noted with `address`.
+    ///
+    /// # Errors
+    /// When the request must not be answered.
+    pub fn admit_from(
+        &self,
+        origins: &Origins,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+        now: SystemTime,
+    ) -> Result<Grant, Unauthorized> {
+        let may_be_cached_password = !self.is_open()
+            && !origins.allow_basic(headers)
+            && basic_auth::password(headers).is_some();
+        let checked = if may_be_cached_password {
+            Err(Unauthorized::OriginNotListed.into())
+        } else {
+            self.check(headers, now)
+        };
+
+        let grant = checked.map_err(|Refusal { why, jwt_subject }| {
+            let requester = Requester {
+                jwt_subject: jwt_subject.as_deref(),
+                ..Requester::at(address)
+            };
+            self.refusals.note(why.code(), requester);
+            why
+        })?;
+
+        if let Some((issuer, subject)) = self.issuer.as_ref().zip(grant.jwt_subject()) {
+            issuer.log_use(subject, address);
+        }
+        Ok(grant.used_from(address, &self.refusals))
+    }
+
+    fn check(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Refusal> {
         if self.is_open() {
             return Ok(Grant::default());
         }
         if let Some(token) = bearer::shown(headers) {
             return self.grant(token, now);
         }
+
         let password = basic_auth::password(headers).ok_or(Unauthorized::Missing)?;
         // MetaMask sends the password of a URL without decoding it.
         self.grant(&password, now).or_else(|_| {
@@ -126,31 +218,36 @@ impl RpcAccess {
         })
     }
 
-    /// As [`Self::admit`], but refuses a password that a browser may have added by itself for a page that is not listed.
-    ///
-    /// # Errors
-    /// When the request must not be answered.
-    pub fn admit_from(
-        &self,
-        origins: &Origins,
-        headers: &HeaderMap,
-        now: SystemTime,
-    ) -> Result<Grant, Unauthorized> {
-        if !self.is_open()
-            && !origins.allow_basic(headers)
-            && basic_auth::password(headers).is_some()
-        {
-            return Err(Unauthorized::OriginNotListed);
-        }
-        self.admit(headers, now)
-    }
-
-    fn grant(&self, secret: &str, now: SystemTime) -> Result<Grant, Unauthorized> {
+    fn grant(&self, secret: &str, now: SystemTime) -> Result<Grant, Refusal> {
         if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(secret)) {
             return Ok(grant);
         }
-        let jwt = self.jwt.as_ref().ok_or(Unauthorized::Wrong)?;
-        jwt.check(secret, now).map(|()| Grant::default())
+
+        let by_shared_secret = match &self.jwt {
+            Some(jwt) => jwt.check(secret, now),
+            None => Err(Unauthorized::Wrong),
+        };
+        match (by_shared_secret, &self.issuer) {
+            (Err(Unauthorized::Wrong), Some(issuer)) => issuer.grant(secret, now),
+            (verdict, _) => Ok(verdict?),
+        }
+    }
+
+    /// Applies each edit of the token file and of the issuer's keys, and warns of entries for which no method `exists`.
+    /// Never ends.
+    pub async fn keep_current(self, exists: fn(&str) -> bool) {
+        let tokens = async {
+            match self.token {
+                Some(tokens) => tokens.keep_current(exists).await,
+                None => pending().await,
+            }
+        };
+        let keys = async {
+            if let Some(issuer) = self.issuer {
+                issuer.keep_current().await;
+            }
+        };
+        tokio::join!(tokens, keys);
     }
 
     /// Returns whether an admitted caller may call a method now.
@@ -203,7 +300,7 @@ struct JwtClaims {
 }
 
 impl JwtSecret {
-    fn check(&self, token: &str, now: SystemTime) -> Result<(), Unauthorized> {
+    fn check(&self, token: &str, now: SystemTime) -> Result<Grant, Unauthorized> {
         let (signed, signature) = token.rsplit_once('.').ok_or(Unauthorized::Wrong)?;
         let (header, claims) = signed.split_once('.').ok_or(Unauthorized::Wrong)?;
         let signature = URL_SAFE_NO_PAD.decode(signature);
@@ -220,14 +317,27 @@ impl JwtSecret {
         }
         let claims: JwtClaims = part(claims).ok_or(Unauthorized::Wrong)?;
         let made = claims.iat.ok_or(Unauthorized::NoTime)?;
-        let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = now.as_secs_f64();
-        let is_new = (now - made).abs() <= MAX_JWT_AGE_S;
-        match is_new && claims.exp.is_none_or(|end| now < end) {
-            true => Ok(()),
-            false => Err(Unauthorized::Stale),
+        let is_new = (unix_seconds(now) - made).abs() <= MAX_JWT_AGE_S;
+        if !is_new || claims.exp.is_some_and(|end| end <= unix_seconds(now)) {
+            return Err(Unauthorized::Stale);
         }
+
+        Ok(Grant::default().limited_by(ClaimedRights {
+            expiry: claims.exp.and_then(|end| expiry_of(end, now)),
+            ..ClaimedRights::default()
+        }))
     }
+}
+
+fn unix_seconds(time: SystemTime) -> f64 {
+    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    since_1970.as_secs_f64()
+}
+
+/// Returns the instant of a claim `exp` that lies after `now`; `None` if no clock reaches it.
+fn expiry_of(expires_at: f64, now: SystemTime) -> Option<Instant> {
+    let lifetime = Duration::try_from_secs_f64(expires_at - unix_seconds(now)).ok()?;
+    Instant::now().checked_add(lifetime)
 }
 
 /// Reads a part of a JSON Web Token.

@@ -5,7 +5,10 @@ use std::{cmp::Reverse, fmt};
 
 use reqwest::Url;
 
-use crate::basic_auth::{self, percent_decoded};
+use crate::{
+    basic_auth::{self, percent_decoded},
+    http_url,
+};
 
 /// A shorter part of a URL, such as `v1` or `rpc`, is no key, and occurs in ordinary text.
 const MIN_SECRET_BYTES: usize = 6;
@@ -13,6 +16,45 @@ const MIN_SECRET_BYTES: usize = 6;
 const MAX_QUOTE_CHARS: usize = 200;
 /// Bytes of a body that are searched, so that a secret which begins within the quote is found whole.
 const SEARCHED_BYTES: usize = 16 << 10;
+
+/// An HTTP URL from a setting, which may have credentials. `Display` and `Debug` print it as [`shown`] does.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PrivateUrl {
+    text: String,
+    parsed: Url,
+}
+
+impl PrivateUrl {
+    /// Reads one URL; `None` for anything else.
+    pub fn parse(text: &str) -> Option<Self> {
+        Some(Self {
+            parsed: http_url::parse(text)?,
+            text: text.trim().to_owned(),
+        })
+    }
+
+    /// Returns the text with its secrets, for a request or another program's settings.
+    pub fn reveal(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns its parts, with the secrets.
+    pub fn reveal_parts(&self) -> &Url {
+        &self.parsed
+    }
+}
+
+impl fmt::Display for PrivateUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&shown(&self.text))
+    }
+}
+
+impl fmt::Debug for PrivateUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
 
 /// Returns a URL for output, with `…` in place of its path and query, and without a password. It need not be valid.
 pub fn shown(url: &str) -> String {

@@ -16,11 +16,13 @@
 //! | [`plan`] | what each role of a chain gets |
 //! | [`saved`] | what a backup keeps of them |
 //! | [`service`], [`faults`] | validation, for a start and for `config check` |
+//! | [`file_modes`] | secret files that other users can read or write |
 //! | [`finding`] | settings that are unknown or cannot take effect |
 
 pub mod catalogue;
 pub mod faults;
 pub mod file;
+pub mod file_modes;
 pub mod finding;
 pub mod line;
 pub mod marks;

@@ -16,6 +16,13 @@ use crate::{
     sources::{Source, Sources, Value, Values, unknown},
 };
 
+/// The settings that each make a gateway ask its clients for a credential.
+pub(crate) const GATEWAY_CREDENTIALS: [&str; 3] = [
+    "GATEWAY_TOKEN_FILE",
+    "GATEWAY_JWT_SECRET_FILE",
+    "GATEWAY_JWT_PUBLIC_KEY_FILE",
+];
+
 /// What starts a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Launcher {
@@ -123,7 +130,7 @@ pub fn of_gateway(sources: &Sources) -> Values {
     let Some(token) = of_nodes(sources).remove(TOKEN) else {
         return values;
     };
-    let has_own = ["GATEWAY_TOKEN_FILE", "GATEWAY_JWT_SECRET_FILE"]
+    let has_own = GATEWAY_CREDENTIALS
         .iter()
         .any(|name| values.contains_key(*name));
     if !has_own && !token.source.is_for_one_role() {
@@ -387,19 +394,18 @@ impl Plan {
         if !has_node_token {
             let why =
                 "protects the gateway, but each node's own port stays open; set RPC_TOKEN_FILE too";
-            for name in [
-                "GATEWAY_TOKEN_FILE",
-                "GATEWAY_JWT_SECRET_FILE",
-                "GATEWAY_METHODS",
-            ] {
+            for name in GATEWAY_CREDENTIALS.into_iter().chain(["GATEWAY_METHODS"]) {
                 self.report(Role::Gateway, name, Problem::Partial { why });
             }
             let why = "the gateway cannot call such nodes; set RPC_TOKEN_FILE too";
-            self.report(Role::Node, "RPC_JWT_SECRET_FILE", Problem::NoEffect { why });
+            for name in ["RPC_JWT_SECRET_FILE", "RPC_JWT_PUBLIC_KEY_FILE"] {
+                self.report(Role::Node, name, Problem::NoEffect { why });
+            }
             let why = "the gateway sends it to nodes that ask for none; set it for all roles";
             self.report(Role::Gateway, "RPC_TOKEN_FILE", Problem::NoEffect { why });
-        } else if !has(self, Role::Gateway, "GATEWAY_TOKEN_FILE")
-            && !has(self, Role::Gateway, "GATEWAY_JWT_SECRET_FILE")
+        } else if !GATEWAY_CREDENTIALS
+            .into_iter()
+            .any(|name| has(self, Role::Gateway, name))
         {
             let why = "protects the nodes, but the gateway lets everybody through; set GATEWAY_TOKEN_FILE too";
             self.report(Role::Node, "RPC_TOKEN_FILE", Problem::Partial { why });

@@ -1,8 +1,10 @@
 //! Turns the values of a role into its configuration. A start and `axolotl config check` both go this way.
 
 use std::{
+    collections::BTreeSet,
     error::Error,
     ffi::{OsStr, OsString},
+    path::Path,
 };
 
 use axolotl_userfile::value::list;
@@ -11,6 +13,7 @@ use clap::{Arg, Args, Command};
 use crate::{
     catalogue::{Catalogue, Role, command_of, is_path, variable_of},
     faults::Faults,
+    file_modes::ExposedFile,
     line::Line,
     marks::{NonEmpty, Security},
     plan,
@@ -30,6 +33,20 @@ pub trait Service: Args {
     /// Returns what is unsafe about a valid configuration, for `config check` and the log.
     fn warnings(_config: &Self::Config) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the secret files that the role reads by default, each with the setting that could name it.
+    fn default_secret_files(_config: &Self::Config) -> Vec<(&'static str, &Path)> {
+        Vec::new()
+    }
+
+    /// Returns the secret files of a valid configuration that other users can read or write.
+    fn exposed_files(config: &Self::Config, values: &Values) -> BTreeSet<ExposedFile> {
+        let by_default = Self::default_secret_files(config)
+            .into_iter()
+            .filter(|(setting, _)| !values.contains_key(*setting))
+            .filter_map(|(setting, path)| ExposedFile::find(setting, path));
+        ExposedFile::among(values).chain(by_default).collect()
     }
 
     /// Returns the configuration for exactly these values.

@@ -66,7 +66,7 @@ pub(super) async fn finish(mut out: AnswerBuffer) -> Result<Reply, RpcError> {
 }
 
 /// The result of a call as it was sent. It is valid JSON.
-pub(super) struct RawResult(Bytes);
+pub(crate) struct RawResult(Bytes);
 
 #[derive(Deserialize)]
 struct Members<'a> {
@@ -85,7 +85,7 @@ struct Item {
 
 impl RawResult {
     /// Returns the result or the error in an answer; `None` if it has neither.
-    pub(super) fn read(answer: &Bytes) -> Option<Result<Self, Refused>> {
+    pub(crate) fn read(answer: &Bytes) -> Option<Result<Self, Refused>> {
         let members: Members<'_> = serde_json::from_slice(answer).ok()?;
         Some(match members.error.map(RawValue::get) {
             Some(error) if error.len() > MAX_ERROR_BYTES => {
@@ -96,7 +96,7 @@ impl RawResult {
         })
     }
 
-    pub(super) fn is_null(&self) -> bool {
+    pub(crate) fn is_null(&self) -> bool {
         self.0 == "null"
     }
 
@@ -105,13 +105,13 @@ impl RawResult {
     }
 
     /// Returns the height of the block of a transaction or receipt.
-    pub(super) fn block_number(&self) -> Option<u64> {
+    pub(crate) fn block_number(&self) -> Option<u64> {
         let item: Item = serde_json::from_slice(&self.0).ok()?;
         Some(item.block_number.0)
     }
 
     /// Returns a list of logs or traces, each with the height of its block.
-    pub(super) fn items(&self) -> Option<Vec<(u64, &str)>> {
+    pub(crate) fn items(&self) -> Option<Vec<(u64, &str)>> {
         let list: BoundedVec<&RawValue, MAX_ITEMS> = serde_json::from_slice(&self.0).ok()?;
         let items = list.0.into_iter().map(|raw| {
             let item: Item = serde_json::from_str(raw.get()).ok()?;

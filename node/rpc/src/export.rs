@@ -19,7 +19,7 @@ use axolotl_common::{
     registry_api::{Notice, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket},
     signed_request::MAX_CLOCK_SKEW_MS,
 };
-use axolotl_service::http_server::Connection;
+use axolotl_service::{http_server::Connection, refusals::Requester};
 use axum::{
     Json,
     body::{Body, Bytes},
@@ -56,14 +56,20 @@ pub(super) enum ExportRefusal {
     Busy,
 }
 
-impl IntoResponse for ExportRefusal {
-    fn into_response(self) -> Response {
-        let (status, code) = match self {
+impl ExportRefusal {
+    fn status_and_code(&self) -> (StatusCode, &'static str) {
+        match self {
             Self::NoTicket => (StatusCode::FORBIDDEN, "no_ticket"),
             Self::StaleTicket => (StatusCode::FORBIDDEN, "stale_ticket"),
             Self::NoState => (StatusCode::SERVICE_UNAVAILABLE, "no_state"),
             Self::Busy => (StatusCode::SERVICE_UNAVAILABLE, "busy"),
-        };
+        }
+    }
+}
+
+impl IntoResponse for ExportRefusal {
+    fn into_response(self) -> Response {
+        let (status, code) = self.status_and_code();
         (status, Json(Notice::new(code, self))).into_response()
     }
 }
@@ -124,7 +130,12 @@ pub(super) fn start(
     + Send
     + 'static,
 ) -> Result<Response, ExportRefusal> {
-    let ticket = redeem(rpc, headers)?;
+    let ticket = redeem(rpc, headers).inspect_err(|refusal| {
+        let (_, reason) = refusal.status_and_code();
+        let requester = Requester::at(connection.map(Connection::address));
+        rpc.context.access.refusals.note(reason, requester);
+    })?;
+
     let chain = rpc.chain().clone();
     if chain.lacks_state() || chain.head().height() == chain.origin().height() {
         return Err(ExportRefusal::NoState);

@@ -2,7 +2,7 @@
 //!
 //! Nothing proves those answers. An upstream can never claim that a transaction is in a block, though: only this node's chain says so.
 
-mod pending;
+pub(crate) mod pending;
 
 use std::{
     collections::{HashSet, VecDeque},

@@ -1,7 +1,8 @@
 //! The decoder of JSON-RPC and samples for it, for the list of all decoders in `tests/decoders` and for tests.
 
 use alloy_primitives::{Address, B256};
-use axolotl_common::{Approval, genesis::DEV_CHAIN_ID};
+use alloy_rpc_types_eth::Transaction;
+use axolotl_common::{Approval, ChainId, genesis::DEV_CHAIN_ID};
 use axolotl_jsonrpc::{log_query::LogQuery, subscriptions};
 use serde_json::{Value, json};
 
@@ -16,6 +17,7 @@ use super::{
     },
     params::{BlockParam, Data, Params},
 };
+use crate::forward::pending::encoded;
 
 /// Most calls in a batch.
 const MAX_BATCH: usize = 1_000;
@@ -136,4 +138,12 @@ pub fn calls() -> Vec<(&'static str, Value)> {
             json!([to, { "limit": 2 }]),
         ),
     ]
+}
+
+/// Reads a pending transaction as an upstream shows it, and returns the text unless it is refused.
+pub fn upstream_transaction(json: &[u8]) -> Option<Vec<u8>> {
+    let shown: Transaction = serde_json::from_slice(json).ok()?;
+    let raw = encoded(&shown);
+    let _ = axolotl_ledger::Transaction::decode(&raw, ChainId(DEV_CHAIN_ID));
+    Some(json.to_vec())
 }

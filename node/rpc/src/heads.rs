@@ -25,6 +25,8 @@ pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
 
 /// Answers a request at the head that it asks for, or a later one; refuses it with status 503 when the chain does not get
 /// there in time.
+///
+/// The answer reveals the head, so the caller must have been admitted.
 pub(super) async fn around(State(rpc): State<Arc<Rpc>>, request: Request, next: Next) -> Response {
     let seen = request.headers().get(HEAD_HEADER);
     let seen = seen.and_then(|value| value.to_str().ok()?.parse::<HeadMark>().ok());

@@ -18,8 +18,9 @@ use axolotl_service::{
         websocket::{is_requested, upgrade},
     },
     prefer::prefers_minimal,
+    refusals::Requester,
     request_id::RequestId,
-    rpc_access::{Grant, challenge},
+    rpc_access::{Grant, Unauthorized, challenge},
     tls::ServerTls,
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
@@ -27,7 +28,7 @@ use axum::{
     Extension, Router,
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
-    middleware,
+    middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
@@ -86,6 +87,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
             Arc::clone(&rpc),
             heads::around,
         ))
+        .layer(middleware::from_fn_with_state(Arc::clone(&rpc), admit))
         .route("/liveness", get(async || besu_probe(true)))
         .route("/readiness", get(readiness))
         .layer(cors)
@@ -135,19 +137,16 @@ pub fn serve_behind(
         write_timeout: rpc.limits().write_timeout,
     };
     tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is listening");
-    let tokens = rpc.context.access.token.clone();
+    let access = rpc.context.access.clone();
     let routes = routes(rpc);
     let serving = match tls {
         Some(tls) => server.serve_tls(listener, tls, routes, shutdown),
         None => server.serve(listener, routes, shutdown),
     };
-    let Some(tokens) = tokens else {
-        return Ok(serving);
-    };
     Ok(Box::pin(async move {
         tokio::select! {
             () = serving => {}
-            () = tokens.keep_current(|method| routing(method).is_some()) => {}
+            () = access.keep_current(|method| routing(method).is_some()) => {}
         }
     }))
 }
@@ -164,23 +163,35 @@ fn strange_page(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
     Some(refuse(StatusCode::FORBIDDEN, error))
 }
 
-/// Returns the rights of a request, or the answer to one that may not use the node.
-fn admit(rpc: &Rpc, headers: &HeaderMap) -> Result<Grant, Box<Response>> {
-    if let Some(refusal) = strange_page(rpc, headers) {
-        return Err(Box::new(refusal));
+/// Gives a request its [`Grant`], or refuses it before anything of the chain is revealed.
+async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) -> Response {
+    let (access, headers) = (&rpc.context.access, request.headers());
+    let address = request.extensions().get().map(Connection::address);
+
+    // People who open the address in a browser have no token.
+    let is_visit = request.method().is_safe() && !is_requested(headers);
+    if is_visit && !access.is_open() {
+        return GREETING.into_response();
     }
-    let why = match rpc
-        .context
-        .access
-        .admit_from(&rpc.context.origins, headers, SystemTime::now())
-    {
-        Ok(grant) => return Ok(grant),
-        Err(why) => why,
-    };
-    let error = RpcError::invalid_request(why.to_string()).because(why.code());
-    let mut refusal = refuse(StatusCode::UNAUTHORIZED, error);
-    challenge(refusal.headers_mut());
-    Err(Box::new(refusal))
+
+    if !is_visit && let Some(refusal) = strange_page(&rpc, headers) {
+        let reason = Unauthorized::OriginNotListed.code();
+        access.refusals.note(reason, Requester::at(address));
+        return refusal;
+    }
+
+    match access.admit_from(&rpc.context.origins, headers, address, SystemTime::now()) {
+        Ok(grant) => {
+            request.extensions_mut().insert(grant);
+            next.run(request).await
+        }
+        Err(why) => {
+            let error = RpcError::invalid_request(why.to_string()).because(why.code());
+            let mut refusal = refuse(StatusCode::UNAUTHORIZED, error);
+            challenge(refusal.headers_mut());
+            refusal
+        }
+    }
 }
 
 /// Returns who sent a request, and for whom.
@@ -192,15 +203,12 @@ fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath
 /// Answers one GET: with a WebSocket, or with a text for people.
 async fn greet(
     State(rpc): State<Arc<Rpc>>,
+    Extension(grant): Extension<Grant>,
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return GREETING.into_response();
-    };
-    let grant = match admit(&rpc, request.headers()) {
-        Ok(grant) => grant,
-        Err(refusal) => return *refusal,
     };
     let Some(place) = rpc.websockets.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the node, in total or from your address; use HTTP, or another node";
@@ -234,13 +242,10 @@ async fn greet(
 /// Answers one POST.
 async fn handle(
     State(rpc): State<Arc<Rpc>>,
+    Extension(grant): Extension<Grant>,
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
-    let grant = match admit(&rpc, request.headers()) {
-        Ok(grant) => grant,
-        Err(refusal) => return *refusal,
-    };
     let is_minimal = prefers_minimal(request.headers());
     let client = client_of(connection.as_deref(), request.headers());
     let is_feed = is_minimal && status_feed::is_accepted(request.headers());

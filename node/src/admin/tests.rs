@@ -31,6 +31,7 @@ async fn the_reference_has_each_call() {
         Arc::new(|| None),
         Arc::new(String::new),
         None,
+        Refusals::default(),
         None,
     );
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await;

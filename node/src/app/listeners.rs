@@ -139,6 +139,7 @@ impl Listeners {
                 Arc::clone(&status),
                 Arc::clone(&metrics),
                 token,
+                config.rpc_access.refusals.clone(),
                 config.republishing(),
             )
         };

@@ -37,6 +37,7 @@ impl Meters {
         engine.declare(&mut catalog);
         rpc.declare(&mut catalog);
         spans.declare(&mut catalog);
+        config.rpc_access.refusals.declare(&mut catalog);
         if let Some(tokens) = &config.rpc_access.token {
             tokens.metrics().declare(&mut catalog);
         }

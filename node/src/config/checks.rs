@@ -22,11 +22,11 @@ pub(super) fn registry_url(list: &str) -> anyhow::Result<String> {
     let urls: RegistryUrls = list.parse()?;
     for url in urls.all() {
         ensure!(
-            !url.contains(['?', '#', '@']),
+            !url.reveal().contains(['?', '#', '@']),
             "expected a URL without a query or a user name"
         );
     }
-    Ok(urls.to_string())
+    Ok(urls.reveal())
 }
 
 /// Peers keep eight addresses of a node, and need room for those at which they have reached it.

@@ -1,16 +1,15 @@
 //! The settings of a follower, and of a node that serves followers.
 
-use std::{fmt, net::IpAddr, path::PathBuf, time::Duration};
+use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_gateway::{HistoryUrl, MAX_RECEIPT_DELAY};
 use axolotl_service::{
     http_client::Trust,
-    http_url,
     outbound::{Outbound, ProxyUrl},
     rpc_access::{Exposure, Republishing, RpcAccess, TokenFile},
-    url_secrets,
+    url_secrets::PrivateUrl,
 };
 use axolotl_settings::{
     Faults, Sources,
@@ -18,7 +17,6 @@ use axolotl_settings::{
     value,
 };
 use clap::Args;
-use reqwest::Url;
 
 /// Each is asked once a second, and may have some large answers under way.
 const MAX_UPSTREAMS: usize = 8;
@@ -30,7 +28,7 @@ pub(super) struct FollowArgs {
     /// A follower verifies and executes every block, never votes, and needs no registry or peer port. Set GENESIS_HASH too.
     #[arg(long, env = "FOLLOW", value_name = "URL", value_delimiter = ',', value_parser = upstream_url)]
     #[arg(add = Secret, add = Managed::PerNode)]
-    follow: Vec<UpstreamUrl>,
+    follow: Vec<PrivateUrl>,
     /// File with the JSON-RPC token of the upstreams; `NAME:SECRET@` in a URL outranks it. Reloaded without a restart.
     #[arg(long, env = "FOLLOW_TOKEN_FILE", add = Input::File, add = Security, add = Managed::PerNode)]
     follow_token_file: Option<PathBuf>,
@@ -63,26 +61,16 @@ pub(super) struct FollowArgs {
     pub(super) serve_followers: Option<bool>,
 }
 
-/// The URL of an upstream, which may have credentials.
-#[derive(Clone, PartialEq, Eq)]
-pub struct UpstreamUrl(pub(crate) Url);
-
-impl fmt::Debug for UpstreamUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&url_secrets::shown(self.0.as_str()))
-    }
-}
-
-fn upstream_url(text: &str) -> anyhow::Result<UpstreamUrl> {
+fn upstream_url(text: &str) -> anyhow::Result<PrivateUrl> {
     const EXPECTED: &str = "expected the HTTP JSON-RPC address of a gateway or node, such as https://gateway.example:8545, or several separated by commas";
-    http_url::parse(text).map(UpstreamUrl).context(EXPECTED)
+    PrivateUrl::parse(text).context(EXPECTED)
 }
 
 /// The upstreams of a follower, and how it calls them.
 #[derive(Clone, Debug)]
 pub struct FollowSettings {
     /// The preferred one first; at least one.
-    pub upstreams: Vec<UpstreamUrl>,
+    pub upstreams: Vec<PrivateUrl>,
     /// The token for those without credentials in their URL.
     pub token: Option<TokenFile>,
     /// Whose certificates count.
@@ -100,7 +88,11 @@ impl FollowSettings {
     pub(super) fn republishing(&self, address: IpAddr, access: &RpcAccess) -> Option<Republishing> {
         let exposure = Exposure {
             sends_token: self.token.is_some(),
-            sources: self.upstreams.iter().map(|UpstreamUrl(url)| url).collect(),
+            sources: self
+                .upstreams
+                .iter()
+                .map(PrivateUrl::reveal_parts)
+                .collect(),
             address,
             access,
             token_setting: "RPC_TOKEN_FILE",

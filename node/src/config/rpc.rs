@@ -4,7 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_rpc::RpcLimits;
 use axolotl_service::{
-    rpc_access::{AllowedMethods, RpcAccess, TokenFile},
+    refusals::Refusals,
+    rpc_access::{AllowedMethods, ExpectedClaims, JwtIssuer, RpcAccess, TokenFile},
     tls::ServerTls,
 };
 use axolotl_settings::{
@@ -48,7 +49,18 @@ pub(super) struct RpcArgs {
     /// accepts.
     #[arg(long, env = "RPC_JWT_SECRET_FILE", add = Input::File, add = Security)]
     rpc_jwt_secret_file: Option<PathBuf>,
-    /// Allowed JSON-RPC methods, comma-separated: full names, prefixes such as `eth_`, or `*` for all. A gateway in
+    /// File with the public key (PEM) or the JWKS of an outside issuer, whose JSON Web Tokens (RS256, ES256) JSON-RPC
+    /// then also accepts, for the methods in their claim `permissions`. Reloaded without a restart.
+    // Not `Input::Reloaded`, for the same reason as the token file.
+    #[arg(long, env = "RPC_JWT_PUBLIC_KEY_FILE", add = Input::File, add = Security)]
+    rpc_jwt_public_key_file: Option<PathBuf>,
+    /// The claim `iss` that such tokens must have; required with a JWKS.
+    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = Security, add = Managed::OnRequest)]
+    jwt_issuer: Option<String>,
+    /// The claim `aud` that such tokens must have; required with a JWKS.
+    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = Security, add = Managed::OnRequest)]
+    jwt_audience: Option<String>,
+    /// Allowed JSON-RPC methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all. A gateway in
     /// front of this node needs `eth_` and `axolotl_status`.
     #[arg(long, env = "RPC_METHODS", default_value = "*", add = Security)]
     rpc_methods: AllowedMethods,
@@ -66,6 +78,15 @@ pub(super) struct RpcArgs {
 impl RpcArgs {
     /// Reads who may call, and what.
     pub(super) fn access(&self, faults: &mut Faults) -> RpcAccess {
+        let expected = ExpectedClaims {
+            issuer: self.jwt_issuer.clone(),
+            audience: self.jwt_audience.clone(),
+        };
+        let key_file = self.rpc_jwt_public_key_file.as_deref();
+        if expected.is_any_set() && key_file.is_none() {
+            faults.add("JWT_ISSUER and JWT_AUDIENCE need RPC_JWT_PUBLIC_KEY_FILE");
+        }
+
         RpcAccess {
             token: faults.load(
                 "RPC_TOKEN_FILE",
@@ -73,7 +94,11 @@ impl RpcArgs {
                 TokenFile::open,
             ),
             jwt: faults.content("RPC_JWT_SECRET_FILE", self.rpc_jwt_secret_file.as_deref()),
+            issuer: faults.load("RPC_JWT_PUBLIC_KEY_FILE", key_file, |file| {
+                JwtIssuer::open(file, expected)
+            }),
             methods: self.rpc_methods.clone(),
+            refusals: Refusals::default(),
         }
     }
 

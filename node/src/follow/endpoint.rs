@@ -7,7 +7,7 @@ use axolotl_common::{Hash, PublicKey};
 use axolotl_gateway::OldEndpoint;
 use axolotl_network::{
     limits::{MAX_SYNC_RESPONSE_BYTES, SYNC_STREAM_TIMEOUT},
-    speed::{ByteCounter, MinSpeed, TooSlow, max_transferred_bytes},
+    speed::{ByteCounter, MinSpeed, TooSlow},
 };
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
@@ -15,7 +15,7 @@ use axolotl_service::{
     http_client::{self, read_body_counting},
     outbound::Route,
     rpc_access::TokenFile,
-    url_secrets::{self, Secrets},
+    url_secrets::{self, PrivateUrl, Secrets},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use borsh::BorshDeserialize;
@@ -24,22 +24,20 @@ use reqwest::{
     header::{AUTHORIZATION, HeaderValue},
     redirect::Policy,
 };
-use serde::Deserialize;
-use serde_json::{Value, json, value::RawValue};
+use serde_json::{Value, json};
 
-use crate::config::{FollowSettings, UpstreamUrl};
+use super::response::{self, UpstreamRpcError};
+use crate::config::FollowSettings;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// An idle connection is closed before the upstream does it, which is after 30 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest answer of a peer, in Base64 and its envelope.
 pub(super) const MAX_SYNC_BYTES: usize = MAX_SYNC_RESPONSE_BYTES / 3 * 4 + (4 << 10);
-/// Longest code of a reason that is passed on.
-const MAX_REASON_BYTES: usize = 64;
 
 /// Why an upstream is of no use at present. No variant has a secret of its URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Trouble {
+pub(crate) enum Trouble {
     #[error("has not answered yet")]
     Unheard,
     #[error("is unreachable: {why}")]
@@ -68,32 +66,6 @@ pub(super) enum Trouble {
     Withheld,
     #[error("sent blocks or state that are not of this chain, or contradict TRUSTED_BLOCK")]
     Invalid,
-}
-
-/// A JSON-RPC error, in a form that can be shown.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct UpstreamRpcError {
-    pub(super) code: i64,
-    pub(super) message: String,
-    pub(super) reason: Option<String>,
-}
-
-/// A response of JSON-RPC.
-#[derive(Deserialize)]
-pub(super) struct Response<'a> {
-    pub(super) id: Option<usize>,
-    #[serde(borrow)]
-    result: Option<&'a RawValue>,
-    #[serde(borrow)]
-    error: Option<ErrorObject<'a>>,
-}
-
-#[derive(Deserialize)]
-struct ErrorObject<'a> {
-    code: i64,
-    message: String,
-    #[serde(borrow)]
-    data: Option<&'a RawValue>,
 }
 
 /// What one request may take.
@@ -137,7 +109,8 @@ impl Endpoint {
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()?;
-        let endpoint = |UpstreamUrl(given): &UpstreamUrl| {
+        let endpoint = |upstream: &PrivateUrl| {
+            let given = upstream.reveal_parts();
             let (url, credentials) = basic_auth::split(given.as_str());
             let route = settings.outbound.route(given);
             Self {
@@ -167,7 +140,7 @@ impl Endpoint {
 
     /// Returns what must not be quoted from its answers. A proxy may repeat the request in them,
     /// with the URL and the token.
-    fn current_secrets(&self) -> Secrets {
+    pub(super) fn current_secrets(&self) -> Secrets {
         match self.token.as_ref().and_then(TokenFile::outgoing) {
             Some(token) => self.secrets.clone().with(token.reveal()),
             None => self.secrets.clone(),
@@ -222,50 +195,18 @@ impl Endpoint {
             return body.ok_or(Trouble::TooLarge);
         }
         let body = body.unwrap_or_default();
-        let refusal = serde_json::from_slice(&body)
-            .ok()
-            .and_then(|response| self.outcome(response).err());
+        let secrets = self.current_secrets();
+        let refusal = response::refusal(&body, &secrets);
         if refusal.is_none()
             && let Some(why) = self.route.refusal(status)
         {
             return Err(Trouble::Unreachable { why });
         }
-        let quote = refusal.map_or_else(|| self.quote(&body), |refusal| refusal.message);
+        let quote = refusal.map_or_else(|| secrets.quote(&body), |refusal| refusal.message);
         Err(match status {
             StatusCode::UNAUTHORIZED => Trouble::Unauthorized { message: quote },
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Trouble::NoJsonRpc(status),
             status => Trouble::Status { status, quote },
-        })
-    }
-
-    /// Returns the beginning of an upstream's text.
-    fn quote(&self, text: &[u8]) -> String {
-        self.current_secrets().quote(text)
-    }
-
-    pub(super) fn outcome<'a>(
-        &self,
-        response: Response<'a>,
-    ) -> Result<&'a RawValue, UpstreamRpcError> {
-        #[derive(Deserialize)]
-        struct Data {
-            reason: String,
-        }
-        let Some(ErrorObject {
-            code,
-            message,
-            data,
-        }) = response.error
-        else {
-            return Ok(response.result.unwrap_or(RawValue::NULL));
-        };
-        let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
-        Err(UpstreamRpcError {
-            code,
-            message: self.quote(message.as_bytes()),
-            reason: data
-                .map(|data| data.reason)
-                .filter(|reason| reason.len() <= MAX_REASON_BYTES),
         })
     }
 
@@ -295,13 +236,7 @@ impl Endpoint {
             .download(self, &received, transfer)
             .await??;
 
-        let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
-        let result = self.outcome(response).map_err(Trouble::Refused)?;
-        let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;
-        if body.len() > max_transferred_bytes(text.len()) {
-            return Err(Trouble::TooLarge);
-        }
-        protocol::bytes_of(&text).ok_or(Trouble::Malformed)
+        response::sync_answer(&body, &self.current_secrets())
     }
 
     pub(super) async fn sync<T: BorshDeserialize>(

@@ -12,7 +12,8 @@ use tokio::sync::Semaphore;
 
 use super::{
     Follower,
-    endpoint::{Bounds, Endpoint, Response, Trouble, call},
+    endpoint::{Bounds, Endpoint, Trouble, call},
+    response,
 };
 
 /// Time for an upstream while there is another one to ask, within a call's default 5 s.
@@ -95,26 +96,5 @@ async fn ask(
             bounds,
         )
         .await?;
-    let responses = match is_single {
-        true => serde_json::from_slice(&body).map(|response| vec![response]),
-        false => serde_json::from_slice::<Vec<Response<'_>>>(&body),
-    };
-    let mut responses = responses.map_err(|_| Trouble::Malformed)?;
-    responses.sort_by_key(|response| response.id);
-    if !responses
-        .iter()
-        .map(|response| response.id)
-        .eq((0..calls.params.len()).map(Some))
-    {
-        return Err(Trouble::Malformed);
-    }
-    let relayed = |response| match upstream.outcome(response) {
-        Ok(result) => Ok(result.to_owned()),
-        Err(refusal) => Err(RpcError::relayed(
-            refusal.code,
-            refusal.message,
-            refusal.reason.as_deref(),
-        )),
-    };
-    Ok(responses.into_iter().map(relayed).collect())
+    response::relayed(&body, calls.params.len(), &upstream.current_secrets())
 }

@@ -25,6 +25,7 @@ use axolotl_service::{
     http_client::{Trust, read_body_counting, root_cause, trusting},
     registry_urls::{InvalidUrl, RegistryUrls, Retry, SendError},
     request_id::REQUEST_ID_HEADER,
+    url_secrets::PrivateUrl,
     user_file,
 };
 use axolotl_storage::genesis_file::GenesisSummary;
@@ -297,7 +298,7 @@ impl RegistryClient {
     }
 
     /// Resolves once calls go to another replica than `url`, or to another registry.
-    pub(super) async fn switched_from(&self, url: &str) {
+    pub(super) async fn switched_from(&self, url: &PrivateUrl) {
         let mut registries = self.0.urls.subscribe();
         loop {
             let urls = registries.borrow_and_update().clone();
@@ -333,14 +334,14 @@ impl RegistryClient {
     }
 
     /// Sends a call that the registry counts. Returns the replica's URL and the response, once its head has arrived.
-    async fn send_counted(&self, call: Call<'_>) -> Result<(String, Response), CallError> {
+    async fn send_counted(&self, call: Call<'_>) -> Result<(PrivateUrl, Response), CallError> {
         let mut counter = self.0.counter.lock().await;
         let urls = self.urls();
         let request = |url: &str| self.request(url, &call, &mut counter);
         let sent = urls.send(call.retry, CALL_TIMEOUT, request).await;
         drop(counter);
         let (url, response) = sent?;
-        Ok((url.to_owned(), refused(response).await?))
+        Ok((url.clone(), refused(response).await?))
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
@@ -527,7 +528,10 @@ impl RegistryClient {
     }
 
     /// Opens the control stream, for directives with numbers above `after`. Returns the replica's URL too.
-    pub(super) async fn open_control(&self, after: u64) -> Result<(String, Response), CallError> {
+    pub(super) async fn open_control(
+        &self,
+        after: u64,
+    ) -> Result<(PrivateUrl, Response), CallError> {
         let path = control_path(after);
         self.send_counted(Call::get(&path)).await
     }

@@ -29,7 +29,7 @@ pub(crate) async fn follow_settings(path: PathBuf, client: RegistryClient) {
         if let Ok(urls) = outcome
             && urls.all() != client.urls().all()
         {
-            tracing::info!(%urls, "{SETTING} has changed; switching to that registry");
+            tracing::info!(urls = ?urls.all(), "{SETTING} has changed; switching to that registry");
             client.switch_to(urls);
         }
     }

@@ -175,6 +175,18 @@ impl Core {
             .kernel
             .chain_progress
             .restore_from_events(events, self.start.at_ms);
+
+        if let Some(newest) = events.last() {
+            self.skip_event_ids_up_to(newest.id);
+        }
+    }
+
+    /// Numbers new events above a stored one. A restored store repeats the number of the lost
+    /// start, and a reader that has seen that start's events would miss any with lower IDs.
+    pub fn skip_event_ids_up_to(&mut self, stored_id: u64) {
+        if stored_id >> NUMBERS_PER_START_BITS == self.start.start_number {
+            self.next_number = self.next_number.max(stored_id + 1);
+        }
     }
 
     /// Announces what changed through the passing of time.

@@ -34,7 +34,7 @@ mod watch;
 mod zones;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -125,6 +125,8 @@ pub struct KubernetesOptions {
     pub tokens: TokenDerivationKey,
     /// Further environment of nodes.
     pub environment: Vec<(String, String)>,
+    /// The names of those variables whose values have credentials. Pods get them from their Secret.
+    pub secret_variables: BTreeSet<String>,
     /// Files that node settings name; each node's Secret holds a copy.
     pub files: Vec<NodeFile>,
     /// What the operator adds to every pod.

@@ -83,6 +83,11 @@ impl Role {
     }
 }
 
+/// Returns a variable that a container gets from a Secret. Far more people may read pods than Secrets.
+fn from_secret(name: &str, secret: &str, key: &str) -> Value {
+    json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": secret, "key": key } } })
+}
+
 impl KubernetesOptions {
     fn network(&self) -> &str {
         match self.prefix.trim_end_matches('-') {
@@ -255,6 +260,10 @@ impl KubernetesOptions {
             .chain(node_settings(spec, &self.environment))
             .chain(files);
         for (name, value) in all {
+            if self.secret_variables.contains(&name) {
+                environment.push(from_secret(&name, &self.secret_name(node), &name));
+                continue;
+            }
             // The kubelet expands `$(NAME)`, and reduces `$$` to `$`.
             let value = value.replace('$', "$$");
             environment.push(json!({ "name": name, "value": value }));
@@ -355,7 +364,11 @@ impl KubernetesOptions {
         // The token of the next registry is another one.
         object["spec"]["restartPolicy"] = json!("Never");
         let container = &mut object["spec"]["containers"][0];
-        let variable = |(name, value): (&str, String)| json!({ "name": name, "value": value.replace('$', "$$") });
+        let secret = self.reader_pod_name(node);
+        let variable = |(name, value): (&str, String)| match name {
+            ReaderSpec::TOKEN_VARIABLE => from_secret(name, &secret, TOKEN),
+            _ => json!({ "name": name, "value": value.replace('$', "$$") }),
+        };
         container["args"] = json!(spec.arguments("/data"));
         container["env"] = json!(spec.environment(&self.registry_url).map(variable));
         container["volumeMounts"][0]["readOnly"] = json!(true);
@@ -364,6 +377,18 @@ impl KubernetesOptions {
         }
         self.template.apply(&mut object);
         object
+    }
+
+    /// Returns the Secret with the token of [`Self::reader_pod`], whose name it shares.
+    pub(super) fn reader_secret(&self, spec: &ReaderSpec, owner: &str) -> Value {
+        let mut secret = self.secret(
+            &spec.node,
+            &spec.token.reveal(),
+            owner,
+            &FileContents::new(),
+        );
+        secret["metadata"]["name"] = json!(self.reader_pod_name(&spec.node));
+        secret
     }
 
     /// Returns the name of [`Self::reader_pod`].

@@ -2,8 +2,9 @@
 
 use axolotl_common::NodeId;
 use axolotl_registry_runtime::{ReaderSpec, RuntimeFault};
+use serde_json::json;
 
-use super::{ClusterError, GRACE_S, Inner, PODS, Process, process};
+use super::{ClusterError, GRACE_S, Inner, PODS, Process, cluster::SECRETS, process};
 
 /// Starts the reader of a node's volume, unless it runs. One that has ended is deleted, and the next call starts another.
 pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
@@ -20,21 +21,33 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
     if !inner.has_claim(&spec.node).await? {
         return Err(RuntimeFault::NoData);
     }
-    let pod = inner.options.reader_pod(spec, &inner.owner().await?);
+
+    // The node's Secret goes with its pod, so the reader's token gets one of its own.
+    let owner = inner.owner().await?;
+    let secret = inner.options.reader_secret(spec, &owner);
+    match inner.cluster.create(SECRETS, &secret).await {
+        Err(error) if error.is_taken() => {
+            let name = inner.options.reader_pod_name(&spec.node);
+            inner.cluster.update(SECRETS, &name, &secret).await?
+        }
+        created => created?,
+    };
+
+    let pod = inner.options.reader_pod(spec, &owner);
     match inner.cluster.create(PODS, &pod).await {
         Err(error) if !error.is_taken() => Err(error.into()),
         _ => Ok(()),
     }
 }
 
-/// Deletes the reader of a node's volume, which releases the volume.
+/// Deletes the reader of a node's volume, which releases the volume, and the Secret with its token.
 pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), ClusterError> {
-    match inner
-        .cluster
-        .pod(&inner.options.reader_pod_name(node))
-        .await?
-    {
-        Some(pod) => inner.delete(&pod, GRACE_S).await,
-        None => Ok(()),
-    }
+    let name = inner.options.reader_pod_name(node);
+    let Some(pod) = inner.cluster.pod(&name).await? else {
+        return Ok(());
+    };
+
+    let options = json!({ "apiVersion": "v1", "kind": "DeleteOptions" });
+    inner.cluster.delete(SECRETS, &name, &options).await?;
+    inner.delete(&pod, GRACE_S).await
 }

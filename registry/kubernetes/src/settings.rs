@@ -20,12 +20,19 @@ const DECLARED_IMAGE: &str = "registry-node-image";
 pub(super) type FileContents = BTreeMap<String, ByteString>;
 
 impl KubernetesOptions {
-    /// Reads the files that node settings name. Not cached: a renewed file must reach the next pod.
+    /// Reads the files that node settings name, and adds the settings that are secrets themselves. Not cached: a renewed
+    /// file must reach the next pod.
     pub(super) fn read_files(&self) -> Result<FileContents, ClusterError> {
         let mut contents = FileContents::new();
         for file in &self.files {
             let bytes = file.read().map_err(ClusterError::NodeFile)?;
             contents.insert(file.name(), ByteString(bytes));
+        }
+
+        for (name, value) in &self.environment {
+            if self.secret_variables.contains(name) {
+                contents.insert(name.clone(), ByteString(value.clone().into_bytes()));
+            }
         }
         Ok(contents)
     }

@@ -55,6 +55,9 @@ pub struct ReaderSpec {
 }
 
 impl ReaderSpec {
+    /// The variable with its token. A reader may run an earlier release, which takes no file.
+    pub const TOKEN_VARIABLE: &str = "READER_TOKEN";
+
     /// Returns the arguments of the program, for data at this path.
     pub fn arguments(&self, data: &str) -> Vec<String> {
         let all = ["snapshot", "serve", data, "--managed", self.node.as_str()];
@@ -65,7 +68,7 @@ impl ReaderSpec {
     pub fn environment(&self, registry_url: &str) -> [(&'static str, String); 2] {
         [
             ("REGISTRY_URL", registry_url.to_owned()),
-            ("READER_TOKEN", self.token.reveal().to_string()),
+            (Self::TOKEN_VARIABLE, self.token.reveal().to_string()),
         ]
     }
 }

@@ -37,7 +37,7 @@ use axolotl_service::user_file;
 use axolotl_storage::genesis_file::{GenesisSummary, is_large, read_genesis};
 use serde::de::DeserializeOwned;
 
-pub use self::carry_over::{accept_loss, carry_over};
+pub use self::carry_over::{accept_loss, carry_over, with_trails_of};
 
 /// Returns the file with the appointment of the authority key, where the genesis names another one.
 pub fn appointment_path(data_dir: &Path) -> PathBuf {

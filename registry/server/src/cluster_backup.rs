@@ -25,6 +25,8 @@ use crate::{
 
 /// Name of the store's copy in a back-up.
 const STORE: &str = "store.json";
+/// Room for the audit trail. A Secret holds 1 MiB, and the rest of the store matters more.
+const MAX_TRAIL_BYTES: usize = 128 << 10;
 
 /// The files beside the store that a back-up holds.
 #[derive(Clone, Debug)]
@@ -54,7 +56,7 @@ impl OwnFiles {
     /// # Errors
     /// When a file cannot be read.
     pub(crate) fn with(&self, store: StoreCopy) -> io::Result<BackupFiles> {
-        let store = serde_json::to_string(&store.without_events())?;
+        let store = serde_json::to_string(&store.shortened(MAX_TRAIL_BYTES))?;
         let mut files = BackupFiles::from([(STORE.to_owned(), store)]);
         for (name, path, _) in self.all() {
             match fs::read_to_string(path) {

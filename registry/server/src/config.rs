@@ -1,6 +1,7 @@
 //! The settings of the registry, and how they fit together.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -18,6 +19,7 @@ use axolotl_registry::{
 use axolotl_registry_core::{ClusterRules, Timings, types::platform::Platform};
 use axolotl_service::{
     password,
+    rpc_access::TokenFormat,
     telemetry::{LogFormat, parse_filter},
 };
 use axolotl_settings::{
@@ -150,7 +152,7 @@ pub struct ServeArgs {
     #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
     #[arg(value_parser = value::time_from(Duration::ZERO))]
     pub keep_replaced: Duration,
-    /// File with the admin token, or lines of `NAME SECRET` [default: <DATA_DIR>/admin_token]; created if missing. Reloaded
+    /// File with the admin token, or lines of `NAME SECRET`, each optionally limited by `archive` or `audit` [default: <DATA_DIR>/admin_token]; created if missing. Reloaded
     /// without a restart.
     #[arg(long, env = "ADMIN_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
     pub admin_token_file: Option<PathBuf>,
@@ -268,6 +270,8 @@ pub struct ProcessConfig {
 pub struct NodeSettings {
     /// Their variables.
     pub environment: Vec<(String, String)>,
+    /// The names of those variables whose values have credentials.
+    pub secret_variables: BTreeSet<String>,
     /// The files that the runtime delivers.
     pub files: Vec<NodeFile>,
 }
@@ -302,7 +306,12 @@ impl NodeSettings {
                         is_reloaded: input == Input::Reloaded,
                     });
                 }
-                _ => settings.environment.push((setting, value.text)),
+                _ => {
+                    if sources.catalogue.shown(&setting, &value.text) != value.text {
+                        settings.secret_variables.insert(setting.clone());
+                    }
+                    settings.environment.push((setting, value.text));
+                }
             }
         }
         settings
@@ -427,12 +436,16 @@ impl ServeArgs {
 
     /// Checks the secrets that exist. A pipe is left to the start, since it can be read only once.
     fn check_secrets(&self, faults: &mut Faults) {
-        for (name, file) in [
-            ("ADMIN_TOKEN_FILE", &self.admin_token_file),
-            ("READ_TOKEN_FILE", &self.read_token_file),
+        for (name, file, format) in [
+            (
+                "ADMIN_TOKEN_FILE",
+                &self.admin_token_file,
+                TokenFormat::Admin,
+            ),
+            ("READ_TOKEN_FILE", &self.read_token_file, TokenFormat::Plain),
         ] {
             if let Some(file) = file.as_deref().filter(|file| !is_pipe(file)) {
-                faults.check(name, read_bearer_token(file));
+                faults.check(name, read_bearer_token(file, format));
             }
         }
         if let Some(Err(error)) = self.key_password_file.as_deref().map(password::check) {
@@ -502,6 +515,13 @@ impl ServeArgs {
 impl Service for ServeArgs {
     const ROLE: Role = Role::Registry;
     type Config = Config;
+
+    fn default_secret_files(config: &Config) -> Vec<(&'static str, &Path)> {
+        vec![
+            ("ADMIN_TOKEN_FILE", &config.admin_token_file),
+            ("AUTHORITY_KEY_FILE", &config.authority_key_file),
+        ]
+    }
 
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
         self.check_combinations(faults);

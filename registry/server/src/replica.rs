@@ -29,7 +29,10 @@ use axolotl_registry::{
     },
     store::{self, Store},
 };
-use axolotl_service::{rpc_access::TokenFile, watchdog::Watchdog};
+use axolotl_service::{
+    rpc_access::{TokenFile, TokenFormat},
+    watchdog::Watchdog,
+};
 use sha2::{Digest, Sha256};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -131,10 +134,16 @@ impl Replica {
             provisioned("AUTHORITY_KEY_FILE", key_file)
         );
         let authority = authority_key(&config, None)?;
-        let token = |setting, path| read_bearer_token(path)?.context(provisioned(setting, path));
-        let admin_token = token("ADMIN_TOKEN_FILE", &config.admin_token_file)?;
+        let token = |setting, path, format| {
+            read_bearer_token(path, format)?.context(provisioned(setting, path))
+        };
+        let admin_token = token(
+            "ADMIN_TOKEN_FILE",
+            &config.admin_token_file,
+            TokenFormat::Admin,
+        )?;
         let read_token = config.read_token_file.as_deref();
-        let read_token = read_token.map(|path| token("READ_TOKEN_FILE", path));
+        let read_token = read_token.map(|path| token("READ_TOKEN_FILE", path, TokenFormat::Plain));
         let read_token = read_token.transpose()?;
         let machine = fs::read_to_string(BOOT_ID).context(BOOT_ID)?;
         let machine = machine.trim().to_owned();

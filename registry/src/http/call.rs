@@ -25,8 +25,9 @@ use tokio::time::Instant;
 
 use super::{
     Api, REQUEST_TIMEOUT,
+    actor::{Actor, check_scope},
     admission::{Caller, RequestPermit},
-    audit::Actor,
+    audit,
     error::{ApiError, RequestFault},
     reader::may_read,
 };
@@ -200,8 +201,11 @@ impl FromRequest<Api> for OperatorCall {
         own_page(request.headers())?;
         let actor = Actor::of(&request, api)?;
         let call = arrived(request, api, Some(Caller::Known)).await?;
+
+        // Recorded first, so that the trail shows refused attempts too.
+        audit::record(&actor, &call, api).await?;
+        check_scope(actor.scope, &call.parts)?;
         call.mutating()?;
-        actor.record(&call.parts, &call.body, api).await?;
         Ok(Self(call))
     }
 }
@@ -239,10 +243,14 @@ impl FromRequest<Api> for ReaderCall {
         own_page(request.headers())?;
         let token = api.registry.reader_token().reveal().parse::<BearerToken>();
         let is_managed = token.is_ok_and(|token| token.is_shown(request.headers()));
-        if !is_managed {
-            Actor::of(&request, api)?;
-        }
+        let scope = if is_managed {
+            None
+        } else {
+            Actor::of(&request, api)?.scope
+        };
+
         let call = arrived(request, api, Some(Caller::Known)).await?;
+        check_scope(scope, &call.parts)?;
         Ok(Self { call, is_managed })
     }
 }
@@ -322,6 +330,11 @@ fn own_page(headers: &HeaderMap) -> Result<(), RequestFault> {
 }
 
 impl Call {
+    /// Returns the request without its body.
+    pub(super) fn parts(&self) -> &Parts {
+        &self.parts
+    }
+
     /// Returns the headers.
     pub(super) fn headers(&self) -> &HeaderMap {
         &self.parts.headers

@@ -128,6 +128,19 @@ pub enum RequestFault {
          also works"
     )]
     ReadToken,
+    /// The admin token is limited to other routes.
+    #[error(
+        "this admin token is limited to `{scope}`, which does not include this call; use one without a limit"
+    )]
+    TokenLimited {
+        /// The word that ends the token's line.
+        scope: &'static str,
+    },
+    /// A node that nobody has approved reads more than joining needs.
+    #[error(
+        "this node is not approved, so it may read only what joining needs; approve or endorse it, or use the read token"
+    )]
+    NodeUnapproved,
     /// The time stamp is from before the start of this process, which may have lost the counter of the
     /// request.
     #[error(
@@ -217,7 +230,9 @@ impl RequestFault {
             }
             Self::ForeignBackupPassword => StatusCode::FORBIDDEN,
             Self::ContentType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Self::ForeignPage { .. } => StatusCode::FORBIDDEN,
+            Self::ForeignPage { .. } | Self::TokenLimited { .. } | Self::NodeUnapproved => {
+                StatusCode::FORBIDDEN
+            }
             Self::ForeignHost { .. } => StatusCode::MISDIRECTED_REQUEST,
             Self::AdminToken | Self::ReadToken | Self::BeforeStart { .. } => {
                 StatusCode::UNAUTHORIZED
@@ -237,6 +252,10 @@ impl RequestFault {
         }
     }
 }
+
+/// The code of an error, on its response, for the layers that count and record it.
+#[derive(Clone, Debug)]
+pub(super) struct ErrorCode(pub(super) String);
 
 /// An error for the caller.
 #[derive(Clone, Debug)]
@@ -266,6 +285,7 @@ impl From<RequestFault> for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        let code = ErrorCode(self.notice.code.clone());
         let problem = Problem {
             type_uri: self.kind.to_owned(),
             title: self.status.canonical_reason().unwrap_or("Error").to_owned(),
@@ -276,6 +296,7 @@ impl IntoResponse for ApiError {
             signed_stop_order: self.proof,
         };
         let mut response = (self.status, Json(problem)).into_response();
+        response.extensions_mut().insert(code);
         let headers = response.headers_mut();
         headers.insert(
             header::CONTENT_TYPE,

@@ -10,7 +10,9 @@
 //! further request while its client leaves an answer unread ([`axolotl_service::http_server`]). So requests
 //! that never end, idle connections and clients that do not read cannot block heartbeats.
 
+mod actor;
 mod admission;
+mod around;
 mod audit;
 mod backups;
 mod call;
@@ -34,6 +36,7 @@ mod owners;
 mod params;
 mod probes;
 mod reader;
+mod rights;
 mod router;
 pub mod standby;
 mod status;

@@ -1,35 +1,30 @@
-//! The routes, and the layers that all calls share.
+//! The routes.
 
 use std::future::ready;
 
-use axolotl_service::{
-    http_server::Connection,
-    rpc_access::{Grant, TokenFile},
-};
+use axolotl_service::rpc_access::TokenFile;
 use axum::{
     Router,
-    body::{Body, Bytes, HttpBody},
-    extract::{Request, State},
-    http::{Method, StatusCode, Uri, header},
-    middleware::{self, Next},
-    response::{IntoResponse, Response},
+    body::Bytes,
+    extract::Request,
+    http::{Method, Uri, header},
+    middleware,
     routing::get,
 };
-use futures::StreamExt;
-use tracing::Instrument;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    Api, REQUEST_TIMEOUT,
+    Api,
+    actor::socket_peer,
     admission::RequestPermit,
-    audit::socket_peer,
+    around::around,
     backups,
-    call::{self, OnControlSocket, Signer},
+    call::{self, OnControlSocket},
     control, dashboard,
     error::{ApiError, RequestFault},
-    events, failures, forks, genesis, history, host, live, maintenance, monitoring, nodes,
-    operator, owners, params, probes, status, targets, upgrades,
+    events, failures, forks, genesis, history, live, maintenance, monitoring, nodes, operator,
+    owners, params, probes, status, targets, upgrades,
 };
 
 fn table() -> OpenApiRouter<Api> {
@@ -153,72 +148,4 @@ async fn not_found(uri: Uri) -> ApiError {
 async fn wrong_method(method: Method, uri: Uri) -> ApiError {
     let (path, method) = (uri.path().to_owned(), method.to_string());
     RequestFault::Method { path, method }.into()
-}
-
-/// Returns the grant of the admin or read token on which a request relies.
-fn grant_of(request: &Request, api: &Api) -> Option<Grant> {
-    let (registry, headers) = (&api.registry, request.headers());
-    let admin = registry.admin_token().grant_shown(headers);
-    admin
-        .or_else(|| registry.read_token()?.grant_shown(headers))
-        .filter(|_| socket_peer(request.extensions()).is_none())
-}
-
-/// Ends a stream when its token is revoked.
-fn until_revoked(body: Body, grant: Option<Grant>) -> Body {
-    let Some(grant) = grant.filter(|_| body.size_hint().exact().is_none()) else {
-        return body;
-    };
-    let revoked = async move { grant.withdrawn(None).await };
-    Body::from_stream(body.into_data_stream().take_until(revoked))
-}
-
-/// Times and counts each request, and names it in the log.
-async fn around(State(api): State<Api>, mut request: Request, next: Next) -> Response {
-    let span = tracing::info_span!(
-        "call",
-        method = %request.method(),
-        path = request.uri().path()
-    );
-    let metrics = api.registry.clone();
-    let connection = request.extensions().get::<Connection>().cloned();
-    let signer = Signer::default();
-    request.extensions_mut().insert(signer.clone());
-    let vouched = request.headers().get(super::standby::ON_SOCKET);
-    let secret = vouched.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    if secret.is_some_and(|shown| api.registry.replica_secret().matches(shown)) {
-        let uid = request.headers().get(super::standby::SOCKET_UID);
-        let uid = uid.and_then(|value| value.to_str().ok()?.parse().ok());
-        request.extensions_mut().insert(OnControlSocket { uid });
-    }
-    let grant = grant_of(&request, &api);
-    let foreign = host::own_host(request.headers(), &api.hosts);
-    let work = async {
-        if let Err(fault) = foreign {
-            return ApiError::from(fault).into_response();
-        }
-        match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
-            Ok(response) => response.map(|body| until_revoked(body, grant)),
-            Err(_) => ApiError::from(RequestFault::TooSlow).into_response(),
-        }
-    };
-    let response = work.instrument(span.clone()).await;
-    let response = api.admission.count_answer(response, connection.as_ref());
-    // Only successful requests count as heard: a replayed one is refused.
-    if let (Some(connection), Some(signer)) = (&connection, signer.get())
-        && response.status().is_success()
-        && api.registry.knows(signer)
-    {
-        connection.trust();
-    }
-    let answered = response.status();
-    metrics.metrics().answered(answered.as_u16());
-    span.in_scope(|| {
-        if answered == StatusCode::INTERNAL_SERVER_ERROR {
-            tracing::error!(status = answered.as_u16(), "a request failed");
-        } else {
-            tracing::debug!(status = answered.as_u16(), "answered");
-        }
-    });
-    response
 }

@@ -38,6 +38,8 @@ const FORWARDED: HeaderName = HeaderName::from_static("axolotl-forwarded");
 pub(super) const ON_SOCKET: HeaderName = HeaderName::from_static("axolotl-control-socket");
 /// Carries the user on that socket; counts only beside [`ON_SOCKET`].
 pub(super) const SOCKET_UID: HeaderName = HeaderName::from_static("axolotl-control-uid");
+/// Names the client of a forwarded request, for the audit trail.
+pub(super) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// Headers about one connection (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
@@ -149,6 +151,10 @@ async fn forward(
     let mut headers = end_to_end(parts.headers);
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
     headers.remove(SOCKET_UID);
+    let client = connection.map(|connection| connection.address().to_string());
+    if let Some(client) = client.and_then(|client| HeaderValue::try_from(client).ok()) {
+        headers.append(FORWARDED_FOR, client);
+    }
     // With the secret, an eavesdropper could ask for a backup of the authority key.
     if let Some(caller) = parts.extensions.get::<OnControlSocket>()
         && (url.scheme() == "https" || is_loopback(url.as_str()))

@@ -1,7 +1,5 @@
 //! Calls of operators that need randomness, a file or a fencing check.
 
-use std::time::{Duration, SystemTime};
-
 use axolotl_common::{
     NodeId,
     recovery::StartId,
@@ -11,40 +9,12 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_registry_core::{
-    instance::Instance,
-    types::{admin_call::AdminCall, rights::ValidatorToken},
-};
+use axolotl_registry_core::{instance::Instance, types::rights::ValidatorToken};
 
 use super::{Registry, ServiceError, wall_ms};
-use crate::store::admin_events;
-
-/// Interval at which a polled call is recorded again, so that a command that waits does not displace the history.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Calls of operators. Each returns the decision.
 impl Registry {
-    /// Records a call durably, unless it `is_polled` and repeats the previous one.
-    pub(crate) async fn record_call(
-        &self,
-        call: AdminCall,
-        is_polled: bool,
-    ) -> Result<(), ServiceError> {
-        self.run(move |owned, outside| {
-            if is_polled
-                && let Some(previous) = admin_events::newest(&owned.store)?
-                && previous.data == serde_json::to_value(&call).ok()
-                && admin_events::age(&previous, SystemTime::now())
-                    .is_some_and(|age| age < REPEAT_INTERVAL)
-            {
-                return Ok(());
-            }
-            let outcome = owned.core.admin().record_call(outside.at(), call);
-            owned.settle(outside, outcome)
-        })
-        .await
-    }
-
     /// `POST /nodes/{id}/kill`. Returns the decision, and the instance that the runtime is to kill.
     pub async fn kill(
         &self,

@@ -7,7 +7,7 @@ use std::{
         OnceLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
-    time::{Instant, SystemTime},
+    time::Instant,
 };
 
 use axolotl_common::{
@@ -19,17 +19,18 @@ use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
 use axolotl_registry_core::{ClockReadings, Core, Effect, MetricEvent, Now, stored::StoreWrite};
 use axolotl_service::rpc_access::TokenFile;
-use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{Setup, signing::SIGNATURES_AT_ONCE, story, wall_ms};
+use super::{
+    KeyStanding, Setup, audit_trail::OpenEntries, signing::SIGNATURES_AT_ONCE, story, wall_ms,
+};
 use crate::{
     authority::SecretError,
     join_token,
     metrics::Metrics,
     signing::SigningCommand,
-    store::{Store, StoreError, admin_events},
+    store::{Store, StoreError},
 };
 
 /// State that is used without the lock.
@@ -63,8 +64,8 @@ pub(super) struct Outside {
     pub(super) streams: watch::Sender<u64>,
     /// Counts the effects after which the list of nodes may be another one.
     pub(super) revision: AtomicU64,
-    /// Keys of the nodes on record, and whether each is trusted.
-    pub(super) known: RwLock<BTreeMap<PublicKey, bool>>,
+    pub(super) key_standings: watch::Sender<BTreeMap<PublicKey, KeyStanding>>,
+    pub(super) open_entries: OpenEntries,
     pub(super) ending: CancellationToken,
     pub(super) fatal: OnceLock<String>,
 }
@@ -94,7 +95,8 @@ impl Outside {
             newest_event: watch::Sender::new(0),
             streams: watch::Sender::new(0),
             revision: AtomicU64::new(0),
-            known: RwLock::default(),
+            key_standings: watch::Sender::default(),
+            open_entries: OpenEntries::default(),
             ending: CancellationToken::new(),
             fatal: OnceLock::new(),
         }
@@ -138,9 +140,9 @@ impl Outside {
                 Effect::Event(event) => {
                     story::log(&event, previous.as_ref());
                     self.metrics.event(&event);
-                    match event.actor {
-                        Some(_) => admin_events::put(store, &event, SystemTime::now())?,
-                        None => store.put_event(&event)?,
+                    // `AuditedCall` stores the events that have an actor.
+                    if event.actor.is_none() {
+                        store.put_event(&event)?;
                     }
                     self.newest_event.send_replace(event.id);
                     previous = Some(event);
@@ -182,18 +184,23 @@ impl Outside {
     /// Makes new keys visible to [`Registry::knows`] and [`Registry::trusts`].
     pub(super) fn publish_keys(&self, core: &Core) {
         let state = core.state();
-        let mut known = self.known.write();
-        // A node that is no longer on record stays known.
-        known
-            .values_mut()
-            .for_each(|is_trusted| *is_trusted = false);
-        let records = state.nodes.all().values().map(|node| &node.record);
-        for record in records {
-            if check_access(state, record).is_ok() {
-                known.insert(record.public_key, state.is_trusted(record));
-            } else {
-                known.remove(&record.public_key);
+        self.key_standings.send_if_modified(|standings| {
+            // A node that is no longer on record stays registered.
+            let mut current = standings.clone();
+            for standing in current.values_mut() {
+                *standing = KeyStanding::Registered;
             }
-        }
+
+            for record in state.nodes.all().values().map(|node| &node.record) {
+                let key = record.public_key;
+                match (check_access(state, record), state.is_trusted(record)) {
+                    (Ok(()), true) => current.insert(key, KeyStanding::Trusted),
+                    (Ok(()), false) => current.insert(key, KeyStanding::Registered),
+                    (Err(_), _) => current.remove(&key),
+                };
+            }
+            let previous = std::mem::replace(standings, current);
+            previous != *standings
+        });
     }
 }

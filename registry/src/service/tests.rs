@@ -19,6 +19,7 @@ use axolotl_registry_core::{
     stored::StoreWrite,
     types::refusal::CallRefusal,
 };
+use axolotl_service::rpc_access::TokenFormat;
 
 use super::*;
 use crate::{
@@ -51,7 +52,8 @@ fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
         signing: None,
         shared_token_file: None,
         join_token_file: dir.join("join_token"),
-        admin_token: read_or_make_bearer_token(&dir.join("admin_token")).unwrap(),
+        admin_token: read_or_make_bearer_token(&dir.join("admin_token"), TokenFormat::Admin)
+            .unwrap(),
         read_token: None,
     }
 }

@@ -51,12 +51,23 @@ impl StoreCopy {
         }
     }
 
-    /// Returns the copy without events, which are most of it and only history.
-    pub fn without_events(mut self) -> Self {
+    /// Returns the copy for a place with little room: without events, and with only the newest
+    /// entries of the audit trail that fit into `max_trail_bytes`.
+    pub fn shortened(mut self, max_trail_bytes: usize) -> Self {
         self.trees.remove("events");
         if let Some(meta) = self.trees.get_mut(Table::Meta.name()) {
             let prefix = hex::encode(super::admin_events::PREFIX);
-            meta.retain(|(key, _)| !key.starts_with(&prefix));
+            let mut trail_bytes = 0;
+
+            meta.reverse();
+            meta.retain(|(key, value)| {
+                let is_of_trail = key.starts_with(&prefix);
+                if is_of_trail {
+                    trail_bytes += key.len() + value.get().len();
+                }
+                !is_of_trail || trail_bytes <= max_trail_bytes
+            });
+            meta.reverse();
         }
         self
     }

@@ -7,7 +7,7 @@ use axolotl_registry_core::{
 };
 
 use super::{
-    EPOCH_END, LEDGER, Store, StoreError,
+    EPOCH_END, LEDGER, Store, StoreError, admin_events,
     backend::{Batch, Table},
     decode, records,
 };
@@ -66,6 +66,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
         StoreWrite::AcceptedLoss(loss) => batch.put_meta("accepted_loss", loss),
         StoreWrite::Observers(requested) => batch.put_meta("observers", requested),
         StoreWrite::Endorsements(all) => batch.put_meta("endorsements", all),
+        StoreWrite::AuditTrail(change) => admin_events::write(&mut batch, change),
         StoreWrite::EpochEnd(end) => {
             batch.put_meta(&format!("{EPOCH_END}{}", end.certificate.epoch), end);
         }
@@ -152,6 +153,7 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
             false
         }
         StoreWrite::Nodes(records) => records.iter().any(is_news),
+        StoreWrite::AuditTrail(change) => change.needs_backup,
         _ => true,
     }
 }

@@ -254,6 +254,8 @@ pub(crate) fn request_faults() -> Vec<Notice> {
         },
         RequestFault::AdminToken,
         RequestFault::ReadToken,
+        RequestFault::TokenLimited { scope: "audit" },
+        RequestFault::NodeUnapproved,
         RequestFault::BeforeStart {
             timestamp_ms: 1,
             started_ms: 2,

@@ -518,10 +518,9 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::TokenRevoked { id: token() },
         ClusterEvent::AdminCall(axolotl_registry_core::types::admin_call::AdminCall {
             actor: "ann".into(),
-            uid: None,
             method: "POST".into(),
             path: "/scale".into(),
-            body_prefix: None,
+            ..Default::default()
         }),
         ClusterEvent::ShuttingDown { stopping: four() },
     ])

@@ -3,7 +3,7 @@
 mod api_server;
 mod volumes;
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use crate::support::{Calls, DEADLINE, TestRegistry, key, request, wait_for};
 use api_server::ApiServer;
@@ -38,6 +38,7 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
         registry_url: "http://registry:9090".to_owned(),
         tokens: TokenDerivationKey::derive(&KeyPair::generate()),
         environment: Vec::new(),
+        secret_variables: BTreeSet::new(),
         files: Vec::new(),
         template: PodTemplate::default(),
     }

@@ -103,12 +103,13 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 24] = [
+const NODE_MODULES: [(&str, &[&str]); 25] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
     ("config", &[]),
     ("follow", &["admin", "config"]),
+    ("fuzzing", &["follow"]),
     ("history", &["config", "metrics"]),
     ("pool_sync", &["admin", "node"]),
     ("metrics", &[]),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use axolotl_client::json_rpc::{Endpoint, RpcError, refused, unexpected};
-use axolotl_service::basic_auth::redacted;
+use axolotl_service::url_secrets;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -76,7 +76,7 @@ impl Target {
                 .await
         };
         answer.await.map_err(|error| RpcError::Unreachable {
-            url: redacted(url),
+            url: url_secrets::shown(url),
             why: axolotl_client::http::cause(&error),
             is_silent: error.is_connect() || error.is_timeout(),
         })

@@ -14,7 +14,7 @@ use axolotl_client::{
     registry::{self, url_of},
 };
 use axolotl_common::registry_api::{NodeState, StatusResponse};
-use axolotl_service::{basic_auth::redacted, http_client::Trust};
+use axolotl_service::{http_client::Trust, url_secrets};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
@@ -292,7 +292,7 @@ impl System {
             rpc_urls: self
                 .endpoints
                 .iter()
-                .map(|node| redacted(&node.url))
+                .map(|node| url_secrets::shown(&node.url))
                 .collect(),
             workload: args.workload,
             pace,

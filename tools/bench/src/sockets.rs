@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use axolotl_client::json_rpc::{Endpoint, RpcError};
-use axolotl_service::{basic_auth, bearer::BearerToken};
+use axolotl_service::{basic_auth, bearer::BearerToken, url_secrets};
 use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;
 use reqwest::header::AUTHORIZATION;
@@ -92,7 +92,7 @@ impl Sockets {
                 Err(_) => "request timed out".to_owned(),
             };
             return Err(RpcError::Unreachable {
-                url: basic_auth::redacted(&self.node.url),
+                url: url_secrets::shown(&self.node.url),
                 why,
                 is_silent: true,
             });

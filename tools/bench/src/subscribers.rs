@@ -20,7 +20,7 @@ use axolotl_client::{
     options::CALL_TIMEOUT,
     output::Usage,
 };
-use axolotl_service::basic_auth::redacted;
+use axolotl_service::url_secrets;
 use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -295,8 +295,9 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
     };
     let opened = timeout(CALL_TIMEOUT, opened).await;
     let opened = opened.context("request timed out").flatten();
-    let socket = opened.with_context(|| format!("subscribing at {}", redacted(&node.url)))?;
-    Ok((socket, redacted(&node.url)))
+    let socket =
+        opened.with_context(|| format!("subscribing at {}", url_secrets::shown(&node.url)))?;
+    Ok((socket, url_secrets::shown(&node.url)))
 }
 
 /// Receives notifications until the head at which it ends. Returns why the connection ended if it did before that.

@@ -232,7 +232,7 @@ impl RegistryArgs {
         let has_tls = urls
             .all()
             .iter()
-            .any(|url| url.to_ascii_lowercase().starts_with("https:"));
+            .any(|url| url.reveal_parts().scheme() == "https");
         let trust = match self
             .ca
             .as_deref()

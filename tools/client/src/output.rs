@@ -42,7 +42,24 @@ pub fn print(text: &str) -> anyhow::Result<()> {
 /// # Errors
 /// As [`print`].
 pub fn print_json(document: &impl Serialize) -> anyhow::Result<()> {
-    print(&format!("{}\n", serde_json::to_string_pretty(document)?))
+    let json = serde_json::to_string_pretty(document)?;
+    print(&format!("{}\n", escape_controls(&json)))
+}
+
+/// Escapes what JSON allows in a string, but a terminal would obey: further control characters, and those that reorder text.
+fn escape_controls(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            '\u{7f}'..='\u{9f}'
+            | '\u{61c}'
+            | '\u{200e}'..='\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => escaped += &format!("\\u{:04x}", u32::from(character)),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 /// Writes a line to standard error; errors are ignored.
@@ -144,4 +161,17 @@ fn target() -> ProgressDrawTarget {
 
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("the templates of this module are templates")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_its_value_and_gives_a_terminal_no_commands() {
+        let text = "a\u{9b}31m\u{202e}b\u{2066}é\x1b";
+        let json = escape_controls(&serde_json::to_string(text).unwrap());
+        assert_eq!(json, r#""a\u009b31m\u202eb\u2066é\u001b""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+    }
 }

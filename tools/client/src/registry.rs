@@ -16,6 +16,7 @@ use axolotl_service::{
     control_socket::SocketPath,
     http_client::{self, Trust, is_loopback},
     registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
+    url_secrets::PrivateUrl,
 };
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
@@ -106,7 +107,11 @@ impl RegistryClient {
 
     /// Returns a client of each replica, without failover.
     pub fn replicas(&self) -> impl Iterator<Item = Self> {
-        let urls = self.urls.all().iter().filter_map(|url| url.parse().ok());
+        let urls = self
+            .urls
+            .all()
+            .iter()
+            .filter_map(|url| url.reveal().parse().ok());
         urls.map(|urls| Self {
             urls,
             ..self.clone()
@@ -190,7 +195,7 @@ impl RegistryClient {
 
     /// Reads the body of a response.
     pub async fn whole(&self, response: Response) -> anyhow::Result<Fetched> {
-        let url = self.urls.current().to_owned();
+        let url = self.urls.current().to_string();
         let date = response
             .headers()
             .get("date")
@@ -250,7 +255,7 @@ impl RegistryClient {
             .map(|problem| (problem.code, problem.detail))
             .unzip();
         Err(RegistryRefusal {
-            url: url.to_owned(),
+            url: url.to_string(),
             code,
             reason,
             detail: detail.unwrap_or_else(|| {
@@ -263,7 +268,7 @@ impl RegistryClient {
 }
 
 /// Explains a request that got no response.
-fn unanswered(url: &str, error: &SendError, method: &Method, retry: Retry) -> anyhow::Error {
+fn unanswered(url: &PrivateUrl, error: &SendError, method: &Method, retry: Retry) -> anyhow::Error {
     let (cause, may_have_arrived) = match error {
         SendError::Http(error) => (cause(error), !error.is_connect()),
         SendError::Dns(_) => (error.to_string(), false),
@@ -274,7 +279,7 @@ fn unanswered(url: &str, error: &SendError, method: &Method, retry: Retry) -> an
     };
     match retry {
         _ if method.is_safe() || !may_have_arrived => {
-            let advice = if is_loopback(url) {
+            let advice = if is_loopback(url.reveal()) {
                 "Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another registry with --registry or \
                  REGISTRY_URL."
             } else {
@@ -341,7 +346,15 @@ mod tests {
 
     #[test]
     fn a_remote_registry_is_restored_rather_than_started_again() {
-        let text = |url| unanswered(url, &SendError::Late, &Method::GET, Retry::Never).to_string();
+        let text = |url| {
+            unanswered(
+                &PrivateUrl::parse(url).unwrap(),
+                &SendError::Late,
+                &Method::GET,
+                Retry::Never,
+            )
+            .to_string()
+        };
         for local in ["http://127.0.0.1:9090", SOCKET_URL] {
             assert!(text(local).contains("axolotl up"), "{}", text(local));
         }

@@ -619,6 +619,11 @@ pub mod fuzzing {
         accepts(Some(bytes), None).then(|| bytes.to_vec())
     }
 
+    /// Reads a block of an old node, and returns it unless it is refused.
+    pub fn old_block(bytes: &[u8]) -> Option<Vec<u8>> {
+        super::replay::block::is_readable(bytes).then(|| bytes.to_vec())
+    }
+
     /// Imports a state dump, and returns it unless it is refused.
     pub fn dump(bytes: &[u8]) -> Option<Vec<u8>> {
         accepts(None, Some(bytes)).then(|| bytes.to_vec())

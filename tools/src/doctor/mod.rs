@@ -78,7 +78,7 @@ impl DoctorArgs {
     async fn follow(&mut self, registry: &RegistryClient, home: Option<&Home>, sources: &Sources) {
         let is_named = |name| sources.get(axolotl_settings::Role::Node, name).is_some();
         if self.registry.named().is_some()
-            || registry.urls().current() == DEFAULT_REGISTRY_URL
+            || registry.urls().current().reveal() == DEFAULT_REGISTRY_URL
             || ["PORT", "HTTP_PORT", "RPC_PORT"].into_iter().any(is_named)
         {
             return;

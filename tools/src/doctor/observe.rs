@@ -271,11 +271,7 @@ async fn look_at_replicas(
 
 async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration) -> RegistryFacts {
     let url = registry.urls().current();
-    let parsed = reqwest::Url::parse(url).ok();
-    let host = parsed
-        .as_ref()
-        .and_then(|url| url.host_str())
-        .unwrap_or_default();
+    let host = url.reveal_parts().host_str().unwrap_or_default();
     let bare = host.trim_matches(['[', ']']);
     let is_name = bare.parse::<IpAddr>().is_err();
     let resolved = resolve(bare, timeout).await;
@@ -306,7 +302,7 @@ async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration)
         }
     }
     RegistryFacts {
-        url: url.to_owned(),
+        url: url.to_string(),
         status,
         ahead_ms,
         resolved,

@@ -157,9 +157,7 @@ impl OperatorArgs {
             Usage(NAMED_TWICE.to_owned())
         );
         if let Some(urls) = &remote.registry {
-            return Ok(Target::Url {
-                url: urls.to_string(),
-            });
+            return Ok(Target::Url { url: urls.reveal() });
         }
         let address = SocketAddr::new(self.at.addr, self.at.port);
 

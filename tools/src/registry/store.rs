@@ -25,7 +25,7 @@ use axolotl_registry_server::{
     app::create_data_dir,
     config::StoreArgs,
 };
-use axolotl_service::password;
+use axolotl_service::{password, rpc_access::TokenFormat};
 use clap::{Args, Subcommand, ValueEnum};
 use tokio::{
     runtime::Handle,
@@ -147,7 +147,7 @@ fn provide_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
     if !args.token.path().exists() {
         create_data_dir(&args.token.data_dir)?;
     }
-    read_or_make_bearer_token(&args.token.path())?;
+    read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
     if let Some(command) = args.signing.command() {
         return Ok(command.public());
     }
@@ -167,7 +167,7 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
                 data_dir.display()
             );
             // A restored or adopted registry has none yet, and replicas create none.
-            read_or_make_bearer_token(&args.token.path())?;
+            read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
         }
         // Without the key, no registry could start here.
         StoreHome::Local => {

@@ -13,7 +13,9 @@ use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
 use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_core::features::history::types::AcceptedLoss;
-use axolotl_registry_server::adopt::{accept_loss, appointment_path, carry_over, read_appointment};
+use axolotl_registry_server::adopt::{
+    accept_loss, appointment_path, carry_over, read_appointment, with_trails_of,
+};
 use axolotl_settings::Role;
 
 use super::{
@@ -208,7 +210,7 @@ pub(super) async fn stage(
     let signed = site.build(restore.ensure_chain_runs_nowhere_else()).await?;
 
     // Carry the old registry's admin token over to the new registry, and also what operators have
-    // set in its database: issued tokens, barred keys and node counts.
+    // set in its database: issued tokens, barred keys and node counts, with the audit trail.
     if let Some(old_registry) = &restore.survey.registry_dir {
         let token = old_registry.join(ADMIN_TOKEN_FILE);
         if token.exists() {
@@ -222,7 +224,8 @@ pub(super) async fn stage(
             .validator_target
             .is_some_and(|scaled| scaled.requested_validators == end.validators.len());
         let keeps_target = was_target_reached && restore.args.nodes.is_none();
-        carry_over(&staging.registry(), old_store, keeps_target)?;
+        let old_store = with_trails_of(old_store, &restore.survey.registry_stores);
+        carry_over(&staging.registry(), &old_store, keeps_target)?;
     }
 
     let loss = AcceptedLoss {

@@ -11,7 +11,7 @@ use axolotl_client::{
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::Notice;
-use axolotl_service::{basic_auth::redacted, http_client::Trust};
+use axolotl_service::{http_client::Trust, url_secrets};
 use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
@@ -82,7 +82,7 @@ impl GatewayStatus {
         };
         match (
             settings.map(|settings| settings.gateway),
-            loopback(registry.urls().current()),
+            loopback(registry.urls().current().reveal()),
         ) {
             (Ok(Configured::Origin { origin }), _) => {
                 Self::at(&origin, trust, timeout).await.map(Some)
@@ -149,7 +149,7 @@ impl GatewayStatus {
             _ => own_status(http, url).await.unwrap_or_default(),
         };
         Self {
-            url: redacted(url),
+            url: url_secrets::shown(url),
             state,
             detail,
             warnings: own.warnings,

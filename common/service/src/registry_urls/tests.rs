@@ -57,21 +57,24 @@ fn list(urls: &[&str]) -> RegistryUrls {
 async fn send(urls: &RegistryUrls, retry: Retry) -> Result<(&str, u16), SendError> {
     let http = builder().no_proxy().build().unwrap();
     let (url, response) = urls.send(retry, LIMIT, |url| http.get(url)).await?;
-    Ok((url, response.status().as_u16()))
+    Ok((url.reveal(), response.status().as_u16()))
 }
 
 async fn has_switched(urls: &RegistryUrls, from: &str) -> bool {
-    timeout(Duration::ZERO, urls.switched_from(from))
-        .await
-        .is_ok()
+    timeout(
+        Duration::ZERO,
+        urls.switched_from(&PrivateUrl::parse(from).unwrap()),
+    )
+    .await
+    .is_ok()
 }
 
 #[test]
 fn lists_are_trimmed_and_a_bad_entry_is_named() {
     let urls: RegistryUrls = " http://a:1/, https://[::1]:2 ,".parse().unwrap();
-    assert_eq!(urls.to_string(), "http://a:1,https://[::1]:2");
+    assert_eq!(urls.reveal(), "http://a:1,https://[::1]:2");
     let spaced: RegistryUrls = "http://a:1 http://b:2\r\n".parse().unwrap();
-    assert_eq!(spaced.to_string(), "http://a:1,http://b:2");
+    assert_eq!(spaced.reveal(), "http://a:1,http://b:2");
 
     for (list, entry) in [
         ("", ""),
@@ -95,7 +98,10 @@ async fn unavailable_replicas_are_skipped_and_the_working_one_is_kept() {
         let sent = send(&urls.clone(), Retry::OtherUrls)
             .await
             .map(|(_, status)| status);
-        assert_eq!((sent.unwrap(), urls.current()), (200, &*active.url));
+        assert_eq!(
+            (sent.unwrap(), urls.current().reveal()),
+            (200, &*active.url)
+        );
     }
     let requests = [&paused, &standby, &active].map(|server| server.requests.load(SeqCst));
     assert_eq!(requests, [1, 1, 2]);

@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
+use super::reading::READING_METHODS;
+
+/// The entry of a list that stands for all [`READING_METHODS`].
+const READ: &str = "read";
 /// The prefixes of all methods.
 const GROUPS: [&str; 11] = [
     "axolotl_",
@@ -23,7 +27,7 @@ pub struct AllowedMethods(Option<BTreeSet<String>>);
 
 /// Why a text names no methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected `*`, or methods and prefixes, such as eth_,net_version; methods start with {}", GROUPS.join(", "))]
+#[error("expected `*`, `read`, or methods and prefixes, such as eth_,net_version; methods start with {}", GROUPS.join(", "))]
 pub struct NoMethods;
 
 impl FromStr for AllowedMethods {
@@ -33,7 +37,13 @@ impl FromStr for AllowedMethods {
         if text.trim() == "*" {
             return Ok(Self(None));
         }
-        let names: BTreeSet<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
+
+        let mut names: BTreeSet<String> =
+            text.split(',').map(|name| name.trim().to_owned()).collect();
+        if names.remove(READ) {
+            names.extend(READING_METHODS.iter().copied().map(str::to_owned));
+        }
+
         let is_name = |name: &String| {
             let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
             name.find('_').is_some_and(|at| at > 0) && name.bytes().all(is_part)
@@ -50,6 +60,27 @@ impl FromStr for AllowedMethods {
 }
 
 impl AllowedMethods {
+    /// Reads Besu's claim `permissions`, whose entries are `*:*`, `eth:*` or `eth:blockNumber`. Any other entry allows
+    /// nothing. Returns `None` if no entry has such a form.
+    pub(super) fn of_permissions<'a>(entries: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let is_word = |text: &str| text.starts_with(|first: char| first.is_ascii_alphanumeric());
+
+        let mut names = BTreeSet::new();
+        for entry in entries {
+            match entry.split_once(':') {
+                Some(("*", "*")) => return Some(Self(None)),
+                Some((group, "*")) if is_word(group) => {
+                    names.insert(format!("{group}_"));
+                }
+                Some((group, method)) if is_word(group) && is_word(method) => {
+                    names.insert(format!("{group}_{method}"));
+                }
+                _ => {}
+            }
+        }
+        (!names.is_empty()).then_some(Self(Some(names)))
+    }
+
     /// Returns whether every method may be called.
     pub fn is_all(&self) -> bool {
         self.0.is_none()

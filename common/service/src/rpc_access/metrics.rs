@@ -6,6 +6,8 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
 };
 
+use super::grant::CountedToken;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CallLabels {
     token: String,
@@ -27,9 +29,14 @@ pub struct TokenMetrics {
 }
 
 impl TokenMetrics {
-    /// Returns the counters of a name's allowed and denied calls.
-    pub(super) fn counters(&self, name: &str) -> [Counter; 2] {
-        labels(name).map(|labels| self.calls.get_or_create_owned(&labels))
+    /// Returns a name with the counters of its allowed and denied calls.
+    pub(super) fn counted(&self, name: &str) -> CountedToken {
+        let [allowed, denied] = labels(name).map(|labels| self.calls.get_or_create_owned(&labels));
+        CountedToken {
+            name: name.to_owned(),
+            allowed,
+            denied,
+        }
     }
 
     pub(super) fn remove(&self, name: &str) {

@@ -195,7 +195,7 @@ fn a_password_that_a_browser_may_have_cached_needs_a_listed_origin() {
             headers.extend(
                 media_type.map(|name| (header::CONTENT_TYPE, HeaderValue::from_static(name))),
             );
-            access.admit_from(&origins, &headers, now()).err()
+            access.admit_from(&origins, &headers, None, now()).err()
         };
         let refusal = (!is_admitted).then_some(Unauthorized::OriginNotListed);
         assert_eq!(

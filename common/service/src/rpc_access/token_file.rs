@@ -4,32 +4,21 @@
 //! previous tokens, as is done for certificates, would keep one that the same edit was meant to revoke.
 
 use std::{
-    fmt, fs, io,
+    fmt, io,
     path::{Path, PathBuf},
     str::FromStr,
     sync::Arc,
-    time::Duration,
 };
 
 use axum::http::HeaderMap;
 use parking_lot::RwLock;
-use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Grant, TokenMetrics, UnknownMethod,
-    token_list::{TokenFileFault, TokenFormat, TokenList},
+    reloading::{self, read_regular},
+    token_list::{AdminScope, TokenFileFault, TokenFormat, TokenList},
 };
-use crate::{
-    bearer::{self, BearerToken},
-    user_file,
-};
-
-/// Largest file, bytes: 4 KiB for each token of a full one.
-const MAX_FILE_BYTES: u64 = 1 << 20;
-/// Interval at which the file is read. Contents are compared, because times and sizes miss some edits.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for an editor to finish saving, so that the empty file in between disconnects nobody.
-const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+use crate::bearer::{self, BearerToken};
 
 /// Returns the token that a client with this file sends.
 ///
@@ -39,16 +28,17 @@ pub fn read_client_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
     read_outgoing(path, TokenFormat::Methods)
 }
 
-/// Returns the first token of a file of admin or read tokens, which is the one that clients send.
+/// Returns the token that a client with this file of admin or read tokens sends: the first that is not limited, or else
+/// the first.
 ///
 /// # Errors
 /// When the file cannot be read or has no valid line.
 pub fn read_plain_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
-    read_outgoing(path, TokenFormat::Plain)
+    read_outgoing(path, TokenFormat::Admin)
 }
 
 fn read_outgoing(path: &Path, format: TokenFormat) -> Result<BearerToken, TokenFileFault> {
-    let list = TokenList::parse_at_start(&user_file::read_up_to(path, MAX_FILE_BYTES)?, format);
+    let list = TokenList::parse_at_start(&reloading::read(path)?, format);
     let secret = list.outgoing().map(|token| token.secret.clone());
     secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
 }
@@ -62,10 +52,20 @@ pub fn unknown_methods(path: &Path, exists: fn(&str) -> bool) -> Vec<UnknownMeth
     .unknown_methods(exists)
 }
 
+/// Whose a token is, and what it allows.
+#[derive(Clone, Debug)]
+pub struct TokenHolder {
+    /// The name in its line.
+    pub name: String,
+    /// The job to which an admin token is limited.
+    pub scope: Option<AdminScope>,
+    /// Its rights, which end when the line is deleted, or gets another name or scope.
+    pub grant: Grant,
+}
+
 struct Entry {
-    name: String,
     secret: BearerToken,
-    grant: Grant,
+    holder: TokenHolder,
 }
 
 #[derive(Default)]
@@ -109,24 +109,23 @@ impl TokenFile {
     /// # Errors
     /// When it cannot be read, has no token, or has an invalid line.
     pub fn open(path: &Path) -> Result<Self, TokenFileFault> {
-        Self::read(path, TokenFormat::Methods)
+        Self::open_as(path, TokenFormat::Methods)
     }
 
-    /// Reads a file of admin or read tokens, whose lines list no methods.
+    /// Reads a file of read tokens, whose lines list no methods.
     ///
     /// # Errors
     /// As [`Self::open`].
     pub fn open_plain(path: &Path) -> Result<Self, TokenFileFault> {
-        Self::read(path, TokenFormat::Plain)
+        Self::open_as(path, TokenFormat::Plain)
     }
 
-    fn read(path: &Path, format: TokenFormat) -> Result<Self, TokenFileFault> {
-        let regular = fs::metadata(path)?.is_file().then(|| path.to_owned());
-        Self::new(
-            regular,
-            user_file::read_up_to(path, MAX_FILE_BYTES)?,
-            format,
-        )
+    /// Reads a file of any kind of tokens.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_as(path: &Path, format: TokenFormat) -> Result<Self, TokenFileFault> {
+        Self::new(reloading::reloadable(path)?, reloading::read(path)?, format)
     }
 
     fn new(
@@ -145,14 +144,16 @@ impl TokenFile {
         Ok(file)
     }
 
-    /// Returns the rights of a secret.
+    /// Returns the rights of a secret. An admin token with a scope has none here: only [`Self::holder_shown`] finds it.
     pub fn grant(&self, shown: &str) -> Option<Grant> {
-        self.find(shown, |entry| entry.grant.clone())
+        self.find(shown, |holder| {
+            holder.scope.is_none().then(|| holder.grant.clone())
+        })?
     }
 
-    /// Returns the name of the bearer token that a request shows, if it is one of these.
-    pub fn name_shown(&self, headers: &HeaderMap) -> Option<String> {
-        self.find(bearer::shown(headers)?, |entry| entry.name.clone())
+    /// Returns the holder of the bearer token that a request shows, if it is one of these. The caller must check its scope.
+    pub fn holder_shown(&self, headers: &HeaderMap) -> Option<TokenHolder> {
+        self.find(bearer::shown(headers)?, TokenHolder::clone)
     }
 
     /// Returns the rights of the bearer token that a request shows, if it is one of these.
@@ -166,12 +167,12 @@ impl TokenFile {
     }
 
     /// Compares a secret with every token, each in constant time.
-    fn find<T>(&self, shown: &str, part: impl Fn(&Entry) -> T) -> Option<T> {
+    fn find<T>(&self, shown: &str, part: impl Fn(&TokenHolder) -> T) -> Option<T> {
         let current = self.0.current.read();
         let mut found = None;
         for entry in &current.entries {
             if entry.secret.matches(shown) {
-                found = Some(part(entry));
+                found = Some(part(&entry.holder));
             }
         }
         found
@@ -216,24 +217,18 @@ impl TokenFile {
             warn(&self.0.first);
             return std::future::pending().await;
         };
-        let mut applied = Some(self.0.first.clone());
-        loop {
-            sleep(RELOAD_INTERVAL).await;
-            if read_again(path.clone()).await.ok() == applied {
-                continue;
-            }
-            sleep(SETTLE_INTERVAL).await;
-            let content = read_again(path.clone()).await;
-            applied = content.as_ref().ok().cloned();
-            warn(applied.as_deref().unwrap_or_default());
-            let file = path.display();
+
+        let file = path.display();
+        let apply = |content: io::Result<String>| {
+            warn(content.as_deref().unwrap_or_default());
             match self.apply(content) {
                 Ok(()) => tracing::info!(%file, "reloaded the tokens"),
                 Err(fault) => {
                     tracing::warn!(%file, "token file: {fault}; every token without a valid line is revoked, and a restart would fail");
                 }
             }
-        }
+        };
+        reloading::follow(path, &self.0.first, apply).await;
     }
 
     /// Replaces the tokens by the valid lines of `content`, even if it has a fault, which is returned.
@@ -254,47 +249,32 @@ impl TokenFile {
         current.outgoing = list.outgoing().map(|token| token.secret.clone());
         let mut previous = std::mem::take(&mut current.entries);
         for token in list.tokens {
-            let (name, secret) = (token.name, token.secret);
-            let is_same = |old: &Entry| old.name == name && old.secret.matches(secret.reveal());
-            let kept = previous.iter().position(is_same);
-            let grant = match kept {
-                Some(at) => previous.swap_remove(at).grant,
-                None => Grant::new(metrics.counters(&name)),
+            let (name, secret, scope) = (token.name, token.secret, token.scope);
+            let is_same = |old: &Entry| {
+                old.holder.name == name
+                    && old.holder.scope == scope
+                    && old.secret.matches(secret.reveal())
+            };
+            let grant = match previous.iter().position(is_same) {
+                Some(at) => previous.swap_remove(at).holder.grant,
+                None => Grant::of_entry(Some(metrics.counted(&name))),
             };
             grant.set(Some(token.methods));
-            current.entries.push(Entry {
-                name,
-                secret,
-                grant,
-            });
+
+            let holder = TokenHolder { name, scope, grant };
+            current.entries.push(Entry { secret, holder });
         }
-        for revoked in previous {
+
+        for revoked in previous.into_iter().map(|entry| entry.holder) {
             revoked.grant.set(None);
-            if current
-                .entries
-                .iter()
-                .all(|entry| entry.name != revoked.name)
-            {
+            let has_name = |entry: &Entry| entry.holder.name == revoked.name;
+            if !current.entries.iter().any(has_name) {
                 metrics.remove(&revoked.name);
             }
         }
         metrics.valid.set(i64::from(list.fault.is_none()));
         list.fault.map_or(Ok(()), Err)
     }
-}
-
-fn read_regular(path: &Path) -> io::Result<String> {
-    // Opening a pipe would block for ever, with the previous tokens in force.
-    if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    user_file::read_up_to(path, MAX_FILE_BYTES)
-}
-
-async fn read_again(path: PathBuf) -> io::Result<String> {
-    spawn_blocking(move || read_regular(&path))
-        .await
-        .map_err(io::Error::other)?
 }
 
 #[cfg(test)]

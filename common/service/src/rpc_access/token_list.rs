@@ -3,7 +3,7 @@
 //! The first token may be a secret alone, which may call everything. No other part is optional, and a name is shorter than
 //! any secret, so that a line which lost a part neither gains methods nor makes its public name a secret.
 //!
-//! Admin and read tokens have no methods to gain, so their lines may end after the secret: [`TokenFormat::Plain`].
+//! The lines of admin and read tokens may end after the secret. An admin token's line may name an [`AdminScope`] there.
 
 use std::io;
 
@@ -19,11 +19,37 @@ const DEFAULT_NAME: &str = "default";
 
 /// What follows the secret in a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TokenFormat {
+pub enum TokenFormat {
     /// The JSON-RPC methods that the token may call.
     Methods,
-    /// Nothing, or `*`.
+    /// Nothing, or `*`: a read token.
     Plain,
+    /// Nothing, `*`, or an [`AdminScope`].
+    Admin,
+}
+
+/// The one job to which an admin token is limited. The registry lists the routes of each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdminScope {
+    /// Taking backups, and keeping an archive.
+    Archive,
+    /// Reading the audit trail.
+    Audit,
+}
+
+impl AdminScope {
+    /// Returns its word in a token file.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Archive => "archive",
+            Self::Audit => "audit",
+        }
+    }
+
+    fn of_word(word: &str) -> Option<Self> {
+        let mut scopes = [Self::Archive, Self::Audit].into_iter();
+        scopes.find(|scope| scope.word() == word)
+    }
 }
 
 /// What is wrong with a token file. Never quotes the file.
@@ -51,7 +77,10 @@ pub enum TokenLineFault {
     /// A part is missing.
     #[error("expected NAME SECRET METHODS, with `*` for all methods")]
     Form,
-    /// A line of an admin or read token lacks a part, or lists methods.
+    /// A line of an admin token lacks a part, or ends with an unknown word.
+    #[error("expected NAME SECRET, and then nothing or one of `*`, `archive` and `audit`")]
+    AdminForm,
+    /// A line of a read token lacks a part, or lists methods.
     #[error(
         "expected NAME SECRET or NAME SECRET *; only JSON-RPC tokens can be limited to methods"
     )]
@@ -80,6 +109,7 @@ pub(super) struct NamedToken {
     pub(super) name: String,
     pub(super) secret: BearerToken,
     pub(super) methods: AllowedMethods,
+    pub(super) scope: Option<AdminScope>,
 }
 
 /// The valid lines of a file, and its first fault.
@@ -100,6 +130,7 @@ impl TokenList {
             name: DEFAULT_NAME.to_owned(),
             secret,
             methods: AllowedMethods::default(),
+            scope: None,
         };
         Self {
             tokens: vec![token],
@@ -131,11 +162,18 @@ impl TokenList {
         format: TokenFormat,
     ) -> Result<(), TokenLineFault> {
         let is_first = self.tokens.is_empty() && self.fault.is_none();
-        let is_plain = format == TokenFormat::Plain;
+        let (is_plain, is_admin) = (format != TokenFormat::Methods, format == TokenFormat::Admin);
+        let scope = match words {
+            [_, _, word] if is_admin => AdminScope::of_word(word),
+            _ => None,
+        };
+
         let (name, secret, methods) = match words {
             [] => return Ok(()),
             [secret] if is_first => (DEFAULT_NAME, *secret, "*".to_owned()),
             [name, secret] | [name, secret, "*"] if is_plain => (*name, *secret, "*".to_owned()),
+            [name, secret, _] if scope.is_some() => (*name, *secret, "*".to_owned()),
+            _ if is_admin => return Err(TokenLineFault::AdminForm),
             _ if is_plain => return Err(TokenLineFault::PlainForm),
             [_] | [_, _] => return Err(TokenLineFault::Form),
             [name, secret, methods @ ..] => (*name, *secret, methods.join(" ")),
@@ -168,6 +206,7 @@ impl TokenList {
             methods: methods
                 .parse::<AllowedMethods>()
                 .map_err(TokenLineFault::Methods)?,
+            scope,
         });
         Ok(())
     }
@@ -185,7 +224,8 @@ impl TokenList {
 
     /// Returns the token that a client with this file sends: the first that may call everything, or else the first.
     pub(super) fn outgoing(&self) -> Option<&NamedToken> {
-        let unlimited = self.tokens.iter().find(|token| token.methods.is_all());
+        let is_unlimited = |token: &&NamedToken| token.methods.is_all() && token.scope.is_none();
+        let unlimited = self.tokens.iter().find(is_unlimited);
         unlimited.or(self.tokens.first())
     }
 }

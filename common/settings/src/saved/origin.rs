@@ -136,7 +136,9 @@ fn without_launcher(sources: &Sources) -> SavedSettings {
         let mut assumed = plan::of_gateway(sources);
         assumed.retain(|name, _| catalogue.is::<Security>(name));
         if let Some(token) = nodes.get("RPC_TOKEN_FILE")
-            && !assumed.contains_key("GATEWAY_JWT_SECRET_FILE")
+            && !plan::GATEWAY_CREDENTIALS
+                .iter()
+                .any(|name| assumed.contains_key(*name))
         {
             let implied = Value::new(token.text.as_str(), Source::Implied("RPC_TOKEN_FILE"));
             assumed

@@ -25,7 +25,7 @@ const MAX_WAITING: usize = 4_096;
 
 /// Returns the transaction that an upstream shows, with its true hash and sender.
 pub(super) fn decoded(txpool: &TxPool, shown: &Transaction) -> Option<Tx> {
-    let raw = Bytes::from(shown.inner.encoded_2718());
+    let raw = encoded(shown);
     txpool.check_size(&raw).ok()?;
     txpool.decode(&keccak256(&raw), &raw).ok()
 }
@@ -105,4 +105,9 @@ impl PendingFeed {
         .await;
         Ok(())
     }
+}
+
+/// Returns the bytes that were signed and sent, from the fields that an upstream shows.
+pub(crate) fn encoded(shown: &Transaction) -> Bytes {
+    shown.inner.encoded_2718().into()
 }

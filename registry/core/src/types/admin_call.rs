@@ -1,24 +1,48 @@
-//! The audit record of an administrative call: who made it, and what it requested.
+//! An entry of the audit trail: who made an administrative call, from where, what it requested,
+//! and how it was answered.
 
-use std::fmt;
+use std::{fmt, net::IpAddr};
 
+use axolotl_common::registry_api::Event;
 use serde::Serialize;
 
 /// An administrative call, as its event shows it. It holds no secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AdminCall {
     /// The name of the admin token, or `local` on a control socket.
     pub actor: String,
     /// The Unix user ID of the caller, if the call came over a control socket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uid: Option<u32>,
+    /// The peer of the connection, if the call came over the network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+    /// The client that this peer names, as a standby replica or a proxy does. Nothing proves it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwarded_for: Option<IpAddr>,
     /// The HTTP method.
     pub method: String,
     /// The path, without the query.
     pub path: String,
-    /// The first part of the request's body.
-    #[serde(rename = "body", skip_serializing_if = "Option::is_none")]
-    pub body_prefix: Option<String>,
+    /// The parameters of the query that change what the call does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub query: Option<String>,
+    /// The values that the registry read from the body, as JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+    /// The answer; `None` until then, and for ever if the registry ended first.
+    #[serde(flatten)]
+    pub outcome: Option<CallOutcome>,
+}
+
+/// How an administrative call was answered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct CallOutcome {
+    /// The HTTP status.
+    pub status: u16,
+    /// The code of the error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 impl fmt::Display for AdminCall {
@@ -27,6 +51,51 @@ impl fmt::Display for AdminCall {
         if let Some(uid) = self.uid {
             write!(f, " (uid {uid})")?;
         }
-        write!(f, " requested {} {}", self.method, self.path)
+        write!(f, " requested {} {}", self.method, self.path)?;
+        if let Some(query) = &self.query {
+            write!(f, "?{query}")?;
+        }
+
+        match (self.address, self.forwarded_for) {
+            (Some(peer), Some(client)) => write!(f, " from {client} through {peer}")?,
+            (Some(peer), None) => write!(f, " from {peer}")?,
+            (None, _) => {}
+        }
+
+        if let Some(CallOutcome { status, error }) = &self.outcome {
+            write!(f, ": {status} {}", error.as_deref().unwrap_or("accepted"))?;
+        }
+        Ok(())
     }
+}
+
+/// The place of an entry in the trail. Release 0.6 repeated event IDs after a restore, so the time
+/// is part of it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AuditKey {
+    /// The ID of the event.
+    pub id: u64,
+    /// Its time.
+    pub time: String,
+}
+
+impl AuditKey {
+    /// Returns the key of an entry.
+    pub fn of(event: &Event) -> Self {
+        Self {
+            id: event.id,
+            time: event.time.clone(),
+        }
+    }
+}
+
+/// An atomic change of the audit trail.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AuditTrailChange {
+    /// Entries that are new, or replace those with their keys.
+    pub written: Vec<Event>,
+    /// Entries that have expired, or are beyond their actor's quota.
+    pub removed: Vec<AuditKey>,
+    /// Whether the archive should get a new backup of the registry for this change alone.
+    pub needs_backup: bool,
 }

@@ -9,12 +9,14 @@ use axolotl_common::{
     CommitCertificate, Epoch, Hash, NodeId, PublicKey, SignedRecord,
     genesis::{GenesisDocument, GenesisError},
     recovery::{Ballot, RegistryStart, SignedSealStatement, StartId},
+    registry_api::Event,
     tokens::TokenId,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    admin_call::{AuditKey, AuditTrailChange},
     endorsements::Endorsements,
     instance::StoredManagedNode,
     node::{Equivocation, NodeRecord, UnheardValidatorReplacement},
@@ -171,6 +173,8 @@ pub enum StoreWrite {
     RevokeToken(TokenId),
     /// Sets the number of validators that an operator has requested.
     ValidatorTarget(StoredValidatorTarget),
+    /// Changes the audit trail.
+    AuditTrail(AuditTrailChange),
     /// Sets the number of observers that an operator has requested.
     Observers(usize),
     /// Sets the blocks that are known to be lost.
@@ -306,6 +310,8 @@ pub struct StoreContents {
     pub highest_certificate: Option<HighestCertificate>,
     /// The highest known certificate of each epoch that has ended.
     pub epoch_end_certificates: BTreeMap<Epoch, EpochEnd>,
+    /// The events of administrative calls.
+    pub audit_trail: BTreeMap<AuditKey, Event>,
 }
 
 impl StoreContents {
@@ -350,6 +356,14 @@ impl StoreContents {
             }
             StoreWrite::ForeignGenesis(hash) => self.foreign_genesis_hash = Some(*hash),
             StoreWrite::Shutdown(is_shut_down) => self.is_shut_down = *is_shut_down,
+            StoreWrite::AuditTrail(change) => {
+                for key in &change.removed {
+                    self.audit_trail.remove(key);
+                }
+                for event in &change.written {
+                    self.audit_trail.insert(AuditKey::of(event), event.clone());
+                }
+            }
 
             // Nodes and their data.
             StoreWrite::Nodes(records) => {

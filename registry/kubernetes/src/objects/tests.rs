@@ -52,6 +52,7 @@ fn options() -> KubernetesOptions {
         registry_url: "https://registry:9443".to_owned(),
         tokens: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
         environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
+        secret_variables: BTreeSet::new(),
         files: vec![NodeFile {
             is_reloaded: false,
             setting: "RPC_TOKEN_FILE".to_owned(),
@@ -119,6 +120,7 @@ fn objects_are_those_that_are_checked_in() {
         ),
         ("key_pod", options.key_pod(node, uid)),
         ("reader_pod", options.reader_pod(&reader, uid)),
+        ("reader_secret", options.reader_secret(&reader, uid)),
         ("budget", options.budget("v1", 3)),
         (
             "event",
@@ -126,6 +128,9 @@ fn objects_are_those_that_are_checked_in() {
         ),
         ("eviction", eviction("v1", "axolotl-node3-g2", uid)),
     ];
+    let reader_pod = options.reader_pod(&reader, uid).to_string();
+    assert!(!reader_pod.contains(reader.token.reveal().as_str()));
+
     let directory = Path::new("src/objects");
     for (name, object) in objects {
         let path = directory.join(name).with_extension("json");
@@ -191,6 +196,24 @@ fn every_term_of_a_template_avoids_a_silent_machine() {
         pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"],
         json!({ "nodeSelectorTerms": terms })
     );
+}
+
+#[test]
+fn a_setting_with_credentials_is_only_in_the_secret() {
+    let (name, url) = ("HISTORY_URL", "https://old.example/the-key");
+    let options = KubernetesOptions {
+        environment: vec![(name.to_owned(), url.to_owned())],
+        secret_variables: [name.to_owned()].into(),
+        files: Vec::new(),
+        ..options()
+    };
+
+    let pod = options.pod(&spec(), "0b1e", "d16e");
+    assert!(!pod.to_string().contains("the-key"), "{pod}");
+    let variables = pod["spec"]["containers"][0]["env"].as_array().unwrap();
+    let reference = from_secret(name, &options.secret_name(&spec().node), name);
+    assert!(variables.contains(&reference), "{variables:?}");
+    assert_eq!(options.read_files().unwrap()[name].0, url.as_bytes());
 }
 
 #[test]

@@ -2,18 +2,18 @@
 //!
 //! Nodes, instances and ballots stay behind: they describe the lost site, and would fence the new registry.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Context, ensure};
-use axolotl_common::NodeId;
+use axolotl_common::{NodeId, registry_api::Event};
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
     features::history::types::{AcceptedLoss, StoredFloor},
     stored::{StoreContents, StoreWrite, StoredValidatorTarget},
-    types::{node::NodeRecord, rights::SeatApproval},
+    types::{admin_call::AuditTrailChange, node::NodeRecord, rights::SeatApproval},
 };
 
-/// Copies the number of observers, tokens, endorsements, revocations and bars from `old` into the store that
+/// Copies the audit trail, the number of observers, tokens, endorsements, revocations and bars from `old` into the store that
 /// [`adopt_restart`](super::adopt_restart) made; with `keeps_target`, also the number of validators that an operator requested.
 ///
 /// The call can be repeated. Once a registry has run on the new store it changes nothing, since that would undo later decisions.
@@ -52,35 +52,111 @@ pub fn accept_loss(data_dir: &Path, loss: AcceptedLoss) -> anyhow::Result<()> {
 }
 
 fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<StoreWrite> {
+    // Every field is named, so that new state does not compile until somebody has decided its fate.
+    let StoreContents {
+        audit_trail,
+        requested_observers,
+        accepted_block_loss,
+        endorsements,
+        validator_target,
+        block_retention_floor,
+        join_token,
+        validator_tokens,
+        equivocations,
+        // `tombstones` and `highest_number` take what counts of these.
+        nodes: _,
+        managed_nodes: _,
+        highest_node_number: _,
+        // The restart has replaced these.
+        authority_key: _,
+        genesis: _,
+        foreign_genesis_hash: _,
+        epoch_records: _,
+        epoch_state: _,
+        highest_certificate: _,
+        epoch_end_certificates: _,
+        // These describe the lost site.
+        registry_starts: _,
+        is_shut_down: _,
+        ballot_state: _,
+        seal_statements: _,
+        removed_nodes_kept_data: _,
+        last_unheard_validator_replacement: _,
+        configured_node_releases: _,
+        newest_backups: _,
+        upgrade: _,
+        zone_maintenance: _,
+    } = old;
+
     // A node that survived keeps its label, so no new node may get it.
     let mut highest = highest_number(old).max(highest_number(new));
     let mut writes = vec![
         StoreWrite::Nodes(tombstones(old, new, &mut highest)),
         StoreWrite::HighestNumber(highest),
-        StoreWrite::Observers(old.requested_observers),
-        StoreWrite::AcceptedLoss(old.accepted_block_loss.clone()),
-        StoreWrite::Endorsements(old.endorsements.clone()),
+        StoreWrite::Observers(*requested_observers),
+        StoreWrite::AcceptedLoss(accepted_block_loss.clone()),
+        StoreWrite::Endorsements(endorsements.clone()),
+        StoreWrite::AuditTrail(renumbered(audit_trail.values(), new)),
     ];
-    if let Some(requested) = old.validator_target.filter(|_| keeps_target) {
+
+    if let Some(requested) = validator_target.filter(|_| keeps_target) {
         writes.push(StoreWrite::ValidatorTarget(StoredValidatorTarget {
             configured_validators_at_request: StoredValidatorTarget::NEXT_SETTING,
             ..requested
         }));
     }
-    let floor = old
-        .block_retention_floor
+
+    let floor = block_retention_floor
         .as_ref()
         .map(StoredFloor::after_restart);
     writes.extend(floor.map(StoreWrite::HistoryFloor));
-    writes.extend(old.join_token.clone().map(StoreWrite::JoinToken));
-    let unused = old
-        .validator_tokens
+    writes.extend(join_token.clone().map(StoreWrite::JoinToken));
+    let unused = validator_tokens
         .values()
         .filter(|token| token.used_by.is_none());
     writes.extend(unused.cloned().map(StoreWrite::Token));
-    let proven = old.equivocations.values().cloned();
+    let proven = equivocations.values().cloned();
     writes.extend(proven.map(Box::new).map(StoreWrite::Equivocation));
     writes
+}
+
+/// Returns the change that gives the new store these entries, numbered from 1 in the order of their
+/// times. The new registry counts its starts afresh, and its events must come after them.
+fn renumbered<'a>(trail: impl Iterator<Item = &'a Event>, new: &StoreContents) -> AuditTrailChange {
+    let mut written: Vec<Event> = trail.cloned().collect();
+    written.sort_by(|one, other| one.time.cmp(&other.time));
+    for (id, event) in (1..).zip(&mut written) {
+        event.id = id;
+    }
+
+    AuditTrailChange {
+        written,
+        removed: new.audit_trail.keys().cloned().collect(),
+        needs_backup: true,
+    }
+}
+
+/// Returns `kept` with the entries that only the audit trails of `others` have. A site's own store
+/// may be older than its backup, or be of another timeline, and what operators did happened either way.
+pub fn with_trails_of(kept: &StoreContents, others: &[StoreContents]) -> StoreContents {
+    // An earlier restore has renumbered its entries, so the ID does not identify one.
+    let identity = |event: &Event| {
+        let path = event.data.as_ref().map(|data| data["path"].to_string());
+        (event.time.clone(), event.actor.clone(), path)
+    };
+
+    let mut merged = kept.clone();
+    for other in others {
+        let known: BTreeSet<_> = merged.audit_trail.values().map(identity).collect();
+        let missing = other
+            .audit_trail
+            .iter()
+            .filter(|(_, event)| !known.contains(&identity(event)));
+        merged
+            .audit_trail
+            .extend(missing.map(|(key, event)| (key.clone(), event.clone())));
+    }
+    merged
 }
 
 /// Returns the highest number that a store has given to a node.

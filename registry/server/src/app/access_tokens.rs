@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_registry::authority::{SecretError, read_or_make_bearer_token};
-use axolotl_service::rpc_access::TokenFile;
+use axolotl_service::rpc_access::{TokenFile, TokenFormat};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
@@ -28,11 +28,11 @@ impl AccessTokens {
 
     /// Follows the files of a single registry, and creates those that are missing.
     pub(super) fn open(config: &Config) -> Result<Self, SecretError> {
-        let admin = read_or_make_bearer_token(&config.admin_token_file)?;
+        let admin = read_or_make_bearer_token(&config.admin_token_file, TokenFormat::Admin)?;
         let read = config
             .read_token_file
             .as_deref()
-            .map(read_or_make_bearer_token);
+            .map(|file| read_or_make_bearer_token(file, TokenFormat::Plain));
         Ok(Self::follow(admin, read.transpose()?))
     }
 }

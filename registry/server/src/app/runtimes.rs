@@ -49,8 +49,13 @@ pub(super) async fn make(
         }
         RuntimeKind::Kubernetes => {
             let url = config.docker.registry_url();
-            let NodeSettings { environment, files } = config.nodes.clone();
+            let NodeSettings {
+                environment,
+                files,
+                secret_variables,
+            } = config.nodes.clone();
             let options = KubernetesOptions {
+                secret_variables,
                 cpus: config.limits.node_cpus,
                 ipv6: config.listen.is_ipv6(),
                 files,
@@ -84,7 +89,9 @@ fn process_options(
     } else {
         host
     };
-    let NodeSettings { environment, files } = config.nodes.clone();
+    let NodeSettings {
+        environment, files, ..
+    } = config.nodes.clone();
     let own_url = format!("http://{}", SocketAddr::new(host, address.port()));
     ProcessOptions {
         binary: config.process.binary.clone(),
@@ -106,7 +113,9 @@ fn process_options(
 
 fn docker_options(config: &Config, store_id: String, tokens: TokenDerivationKey) -> DockerOptions {
     let docker = config.docker.clone();
-    let NodeSettings { environment, files } = config.nodes.clone();
+    let NodeSettings {
+        environment, files, ..
+    } = config.nodes.clone();
     DockerOptions {
         host: docker.host,
         certificates: docker.certificates,

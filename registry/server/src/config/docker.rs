@@ -124,7 +124,7 @@ impl DockerConfig {
     pub(super) fn read(args: &DockerArgs, faults: &mut Faults) -> Self {
         engines::check(&args.docker_hosts, faults);
         let has_engines = !args.docker_hosts.is_empty();
-        let node_registry_url = args.node_registry_url.as_ref().map(ToString::to_string);
+        let node_registry_url = args.node_registry_url.as_ref().map(RegistryUrls::reveal);
         if has_engines
             && node_registry_url
                 .as_deref()

@@ -1,6 +1,9 @@
 //! Settings of RUNTIME=kubernetes.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use axolotl_common::{KeyPair, tokens::TokenDerivationKey};
 use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate, check, parse_quantity};
@@ -127,6 +130,7 @@ impl KubernetesConfig {
             registry_url,
             tokens,
             environment,
+            secret_variables: BTreeSet::new(),
             files: Vec::new(),
             template: self.template.clone(),
         }

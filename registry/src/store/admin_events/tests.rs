@@ -1,14 +1,19 @@
-use std::time::UNIX_EPOCH;
+use axolotl_registry_core::stored::StoreWrite;
 
 use super::*;
 use crate::store::{MAX_EVENTS, tests::event};
 
-fn call(id: u64, time: SystemTime) -> Event {
-    Event {
+fn write_calls(store: &mut Store, ids: impl IntoIterator<Item = u64>) {
+    let call = |id| Event {
         actor: Some("ann".to_owned()),
-        time: humantime::format_rfc3339_millis(time).to_string(),
         ..event(id)
-    }
+    };
+    let change = AuditTrailChange {
+        written: ids.into_iter().map(call).collect(),
+        removed: Vec::new(),
+        needs_backup: true,
+    };
+    store.write(&StoreWrite::AuditTrail(change)).unwrap();
 }
 
 fn ids(store: &Store, after: u64, limit: usize) -> Vec<u64> {
@@ -22,34 +27,28 @@ fn other_events_do_not_displace_them() {
     let mut store = Store::open(dir.path()).unwrap();
     for id in 1..=MAX_EVENTS as u64 + 10 {
         match id {
-            2 | 11 => put(&mut store, &call(id, UNIX_EPOCH), UNIX_EPOCH).unwrap(),
+            2 | 11 => write_calls(&mut store, [id]),
             _ => store.put_event(&event(id)).unwrap(),
         }
     }
     assert_eq!(ids(&store, 0, 2), [2, 10]);
     assert_eq!(ids(&store, 10, 2), [11, 12]);
-    assert_eq!(newest(&store).unwrap().unwrap().id, 11);
 
     let copy = store.copy().unwrap();
     store.fill(&copy).unwrap();
     assert_eq!(ids(&store, 0, 3), [2, 10, 11]);
-    store.fill(&copy.without_events()).unwrap();
-    assert!(ids(&store, 0, 3).is_empty());
 }
 
 #[test]
-fn the_oldest_end_at_the_cap_or_when_they_expire() {
+fn a_shortened_copy_keeps_the_newest_entries_that_fit() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
-    let (mut batch, full) = (Batch::default(), MAX_ADMIN_EVENTS as u64);
-    for id in 1..full {
-        let event = call(id, UNIX_EPOCH);
-        batch.put_meta(&key(id, &event.time), &event);
-    }
-    store.commit(batch).unwrap();
-    for (id, age, oldest) in [(full, TTL, 1), (full + 1, TTL, 2), (full + 2, TTL * 2, 4)] {
-        let now = UNIX_EPOCH + age;
-        put(&mut store, &call(id, now), now).unwrap();
-        assert_eq!(ids(&store, 0, 1), [oldest]);
-    }
+    store.put_event(&event(1)).unwrap();
+    write_calls(&mut store, 2..=9);
+
+    let newest = merged_after(&store, 8, 1).unwrap().remove(0);
+    let entry_bytes = 2 * key(9, "").len() + serde_json::to_vec(&newest).unwrap().len();
+    let copy = store.copy().unwrap().shortened(3 * entry_bytes);
+    store.fill(&copy).unwrap();
+    assert_eq!(ids(&store, 0, 10), [7, 8, 9]);
 }

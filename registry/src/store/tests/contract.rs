@@ -10,6 +10,8 @@ use axolotl_registry_core::{
     types::node::UnheardValidatorReplacement,
 };
 
+use axolotl_registry_core::types::admin_call::{AuditKey, AuditTrailChange};
+
 use super::*;
 
 /// A reservation as it is stored. Later releases must read it.
@@ -132,6 +134,8 @@ fn writes() -> Vec<StoreWrite> {
             node: Some(NodeId::numbered(1)),
         },
         StoreWrite::HighestNumber(10),
+        audit(&[1, 2], &[]),
+        audit(&[2, 3], &[1]),
         StoreWrite::RetainedData(kept(2)),
         StoreWrite::RetainedData(kept(3)),
         StoreWrite::DataErased(NodeId::numbered(2)),
@@ -251,15 +255,14 @@ pub(super) fn check(mut open: impl FnMut() -> Store) {
     let ids = store.events_after(0, usize::MAX).unwrap().into_iter();
     let expected = (22..=full + 20).chain([full + 25]);
     assert!(ids.map(|event| event.id).eq(expected));
+}
 
-    let call = Event {
-        actor: Some("ann".to_owned()),
-        time: "2027-01-02T03:04:05Z".to_owned(),
-        ..event(1)
-    };
-    admin_events::put(&mut store, &call, std::time::UNIX_EPOCH).unwrap();
-    drop(store);
-    assert_eq!(admin_events::merged_after(&open(), 0, 1).unwrap(), [call]);
+fn audit(written: &[u64], removed: &[u64]) -> StoreWrite {
+    StoreWrite::AuditTrail(AuditTrailChange {
+        written: written.iter().map(|id| event(*id)).collect(),
+        removed: removed.iter().map(|id| AuditKey::of(&event(*id))).collect(),
+        needs_backup: true,
+    })
 }
 
 #[test]

@@ -10,7 +10,7 @@
 //!                                          └── each transaction also under the new rules ──▶ comparison
 //! ```
 
-mod block;
+pub(super) mod block;
 mod comparison;
 mod evm;
 mod executor;

@@ -12,7 +12,7 @@ use axolotl_client::{
     options::{RpcTokenArgs, asked_at},
 };
 use axolotl_common::registry_api::{NodeSelfStatus, Problem};
-use axolotl_service::{basic_auth::redacted, rpc_access::read_plain_token};
+use axolotl_service::{http_client::read_body, rpc_access::read_plain_token, url_secrets};
 use axolotl_settings::{Role, Sources};
 use futures::future::join_all;
 use reqwest::{Client, StatusCode};
@@ -26,6 +26,8 @@ use crate::{
 };
 
 const DEFAULT_HTTP_PORT: u16 = 8080;
+/// A longer answer is no node's status.
+const MAX_STATUS_BYTES: usize = 4 << 20;
 
 /// The addresses at which a member asks.
 #[derive(Debug)]
@@ -46,11 +48,11 @@ impl OwnEndpoints {
             return Some(Self::of_local_node(sources));
         }
 
-        let gateway = chain.lone_gateway(sources)?;
-        let file = sources.config.as_ref()?;
-        let is_on_own_machine = file.path.starts_with(PLAYBOOK_SITE);
+        let gateway = chain
+            .lone_gateway(sources)
+            .filter(|_| sources.config.is_some())?;
         Some(Self {
-            nodes: Vec::from_iter(is_on_own_machine.then(|| local_node_url(sources))),
+            nodes: Vec::from_iter(is_on_own_machine(sources).then(|| local_node_url(sources))),
             gateway: Some(gateway),
         })
     }
@@ -121,12 +123,10 @@ impl OwnEndpoints {
             return Ok(Vec::new());
         };
 
-        // The settings that release 0.6 wrote on a member's machine do not name the token beside them.
+        // The settings on a member's machine do not name the token beside them.
         let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
-        let has_site_settings =
-            (sources.config.as_ref()).is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE));
         let token_file = chain.registry.read_token_file.clone();
-        let token_file = token_file.or(has_site_settings.then_some(site_token));
+        let token_file = token_file.or(is_on_own_machine(sources).then_some(site_token));
         let token = token_file.map(|file| {
             read_plain_token(&file).with_context(|| format!("--read-token-file {}", file.display()))
         });
@@ -144,6 +144,12 @@ impl OwnEndpoints {
 fn setting(sources: &Sources, role: Role, name: &str) -> Option<String> {
     let text = sources.get(role, name)?.text;
     (!text.is_empty()).then_some(text)
+}
+
+/// Returns whether the settings are those that the playbooks put on a member's machine.
+fn is_on_own_machine(sources: &Sources) -> bool {
+    let file = sources.config.as_ref();
+    file.is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
 }
 
 /// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL` does not.
@@ -166,7 +172,7 @@ fn local_node_url(sources: &Sources) -> String {
 
 fn answer(url: &str, status: anyhow::Result<NodeSelfStatus>) -> NodeAnswer {
     NodeAnswer {
-        url: redacted(url),
+        url: url_secrets::shown(url),
         error: status.as_ref().err().map(|error| format!("{error:#}")),
         status: status.ok(),
     }
@@ -177,7 +183,8 @@ async fn ask_node(http: &Client, url: &str) -> anyhow::Result<NodeSelfStatus> {
     let unreachable = |error: reqwest::Error| anyhow!(cause(&error.without_url()));
     let response = request.send().await.map_err(unreachable)?;
     let code = response.status();
-    let body = response.bytes().await.map_err(unreachable)?;
+    let body = read_body(response, MAX_STATUS_BYTES).await;
+    let body = body.map_err(unreachable)?.unwrap_or_default();
 
     if code == StatusCode::UNAUTHORIZED {
         bail!("it needs its read token; name the file with --read-token-file");

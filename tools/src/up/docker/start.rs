@@ -137,7 +137,7 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
     }
     let chain = Chain {
         url: gateway.url,
-        registry_url: registry.urls().to_string(),
+        registry_url: registry.urls().reveal(),
         status,
         is_news,
         took: started.elapsed(),

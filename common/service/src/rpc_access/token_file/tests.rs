@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use axolotl_metrics::Catalog;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 use tokio::time::timeout;
@@ -64,4 +66,25 @@ fn a_name_has_its_counters_while_it_is_in_the_file() {
     encode(&mut text, &registry).unwrap();
     let series = r#"axolotl_rpc_token_calls_total{token="shop",outcome="denied"} 2"#;
     assert!(text.contains(series) && !text.contains("admin"), "{text}");
+}
+
+#[tokio::test]
+async fn a_limited_admin_token_is_found_only_with_its_scope_and_loses_its_streams_with_it() {
+    let content = |scope: &str| format!("shop {SHOP} {scope}\nadmin {ADMIN}\n");
+    let file = TokenFile::new(None, content("audit"), TokenFormat::Admin).unwrap();
+    let shown = SHOP.parse::<BearerToken>().unwrap().header();
+    let headers = HeaderMap::from_iter([(axum::http::header::AUTHORIZATION, shown)]);
+
+    let holder = file.holder_shown(&headers).unwrap();
+    assert_eq!(holder.scope, Some(AdminScope::Audit));
+    assert!(!file.is_shown(&headers) && file.outgoing().unwrap().matches(ADMIN));
+
+    file.apply(Ok(content("archive"))).unwrap();
+    assert!(is_withdrawn(&holder.grant, None).await);
+
+    for scope in ["archve", "archive audit", "archive,audit", "eth_"] {
+        file.apply(Ok(content(scope))).unwrap_err();
+        assert!(file.holder_shown(&headers).is_none(), "{scope}");
+    }
+    assert!(TokenFile::new(None, content("audit"), TokenFormat::Plain).is_err());
 }

@@ -24,7 +24,7 @@ use crate::{
         fleet::START_GRACE,
         frontier,
         nodes::Node,
-        observe::{candidates, forming},
+        observe::{access::check_access, candidates, forming},
         settings::CoreSettings,
         state::KernelState,
     },
@@ -466,6 +466,9 @@ impl Registrar<'_> {
                 .nodes
                 .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
             self.state.nodes.check_label(&signed.key, label)?;
+            if let Some(node) = self.state.nodes.by_key(&signed.key) {
+                check_access(self.state, &node.record)?;
+            }
             self.state.nodes.note_alive(at.now, at.wall_ms, label);
         }
         self.health_response(label, is_signed)

@@ -131,6 +131,19 @@ impl FullBlock {
     }
 }
 
+/// Reads a block, and everything that the replay derives from it. For fuzzers.
+pub(in crate::import) fn is_readable(json: &[u8]) -> bool {
+    let Ok(block) = serde_json::from_slice::<FullBlock>(json) else {
+        return false;
+    };
+
+    let _ = (block.bytes(), block.clique_signer(), block.ibft_proposer());
+    for transaction in &block.transactions {
+        let _ = (transaction.has_private_mark(), transaction.env());
+    }
+    true
+}
+
 fn signer(seal: &[u8], hash: B256) -> Option<Address> {
     recover_signer_unchecked(&Signature::from_raw(seal).ok()?, hash).ok()
 }

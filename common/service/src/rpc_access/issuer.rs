@@ -1,0 +1,278 @@
+//! JSON Web Tokens of an outside issuer, such as a company's sign-in service, with the claims that
+//! Besu reads: `exp` and `permissions`.
+//!
+//! As with a token file, only what the key file says now counts. An unreadable one accepts no token.
+
+mod keys;
+mod provider;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use jsonwebtoken::{Validation, errors::ErrorKind};
+use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
+use serde_json::Value;
+
+use self::keys::IssuerKey;
+pub use self::keys::KeyFileFault;
+use super::{
+    AllowedMethods, Grant, Refusal, Unauthorized, expiry_of, grant::ClaimedRights, reloading,
+    unix_seconds,
+};
+use crate::refusals::LogThrottle;
+
+/// Longest token, bytes. One with a few hundred groups fits.
+const MAX_TOKEN_BYTES: usize = 16 << 10;
+/// How far the issuer's clock may be ahead of ours, seconds. A fresh token would otherwise be refused.
+const MAX_CLOCK_LEAD_S: f64 = 60.0;
+/// Most characters of a subject in the log, as OpenID Connect limits it.
+const MAX_SUBJECT_CHARS: usize = 255;
+/// Period in which the use of one subject from one address is logged once.
+const USE_LOG_PERIOD: Duration = Duration::from_secs(3_600);
+/// Most such lines in that period.
+const MAX_USE_LINES: usize = 10_000;
+
+/// The values that the claims `iss` and `aud` must have. A claim is not checked if none is given.
+#[derive(Clone, Debug, Default)]
+pub struct ExpectedClaims {
+    /// `iss`.
+    pub issuer: Option<String>,
+    /// One of the entries of `aud`.
+    pub audience: Option<String>,
+}
+
+impl ExpectedClaims {
+    /// Returns whether any claim is to be checked.
+    pub fn is_any_set(&self) -> bool {
+        self.issuer.is_some() || self.audience.is_some()
+    }
+}
+
+/// The claims that we judge ourselves. They are parsed later, so that a refusal names the one at fault.
+#[derive(Deserialize)]
+struct Claims {
+    #[serde(default)]
+    exp: Value,
+    #[serde(default)]
+    nbf: Value,
+    #[serde(default)]
+    sub: Value,
+    #[serde(default)]
+    permissions: Value,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// `None` for what can be read only once, such as a pipe.
+    path: Option<PathBuf>,
+    first_content: String,
+    expected: ExpectedClaims,
+    /// Each key with the grant on which its tokens' grants depend.
+    keys: RwLock<Vec<(IssuerKey, Grant)>>,
+    use_log: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
+}
+
+/// An issuer whose tokens are accepted. Clones share its keys.
+#[derive(Clone, Debug)]
+pub struct JwtIssuer(Arc<Shared>);
+
+impl JwtIssuer {
+    /// Reads the file with an issuer's public keys.
+    ///
+    /// # Errors
+    /// When it gives no key, or is a JWKS and `expected` lacks a value.
+    pub fn open(path: &Path, expected: ExpectedClaims) -> Result<Self, KeyFileFault> {
+        Self::new(
+            reloading::reloadable(path)?,
+            reloading::read(path)?,
+            expected,
+        )
+    }
+
+    /// Returns an issuer with the keys in `content`, which never change.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn with_keys(content: &str, expected: ExpectedClaims) -> Result<Self, KeyFileFault> {
+        Self::new(None, content.to_owned(), expected)
+    }
+
+    fn new(
+        path: Option<PathBuf>,
+        content: String,
+        expected: ExpectedClaims,
+    ) -> Result<Self, KeyFileFault> {
+        provider::install();
+        let issuer = Self(Arc::new(Shared {
+            path,
+            first_content: content.clone(),
+            expected,
+            keys: RwLock::default(),
+            use_log: Mutex::new(LogThrottle::new(USE_LOG_PERIOD, MAX_USE_LINES)),
+        }));
+        issuer.apply(Ok(content))?;
+        Ok(issuer)
+    }
+
+    /// Applies each change of the key file; never ends.
+    pub(super) async fn keep_current(self) {
+        let Some(path) = &self.0.path else {
+            return std::future::pending().await;
+        };
+
+        let file = path.display();
+        let apply = |content| match self.apply(content) {
+            Ok(()) => tracing::info!(%file, "reloaded the issuer's keys"),
+            Err(fault) => {
+                tracing::warn!(%file, "the issuer's key file: {fault}; its tokens are refused, and a restart would fail");
+            }
+        };
+        reloading::follow(path, &self.0.first_content, apply).await;
+    }
+
+    fn parse_keys(&self, content: &str) -> Result<Vec<IssuerKey>, KeyFileFault> {
+        let keys = keys::parse(content)?;
+        let ExpectedClaims { issuer, audience } = &self.0.expected;
+        if keys::is_key_set(content) && (issuer.is_none() || audience.is_none()) {
+            return Err(KeyFileFault::SetWithoutAudience);
+        }
+        Ok(keys)
+    }
+
+    /// Replaces the keys by those of `content`, or by none if it has a fault. That ends the streams of
+    /// every token whose key is gone.
+    fn apply(&self, content: io::Result<String>) -> Result<(), KeyFileFault> {
+        let parsed = content
+            .map_err(KeyFileFault::from)
+            .and_then(|content| self.parse_keys(&content));
+
+        let mut current = self.0.keys.write();
+        let mut previous = std::mem::take(&mut *current);
+        for key in parsed.iter().flatten() {
+            let grant = match previous.iter().position(|(old, _)| old.is_same_as(key)) {
+                Some(position) => previous.swap_remove(position).1,
+                None => Grant::of_entry(None),
+            };
+            grant.set(Some(AllowedMethods::default()));
+            current.push((key.clone(), grant));
+        }
+
+        for (_, revoked) in previous {
+            revoked.set(None);
+        }
+        parsed.map(drop)
+    }
+
+    /// Returns the rights of a token.
+    pub(super) fn grant(&self, token: &str, now: SystemTime) -> Result<Grant, Refusal> {
+        let (claims, key_grant) = self.verify(token)?;
+        let subject = claims.sub.as_str();
+        let subject = subject.map(|subject| subject.chars().take(MAX_SUBJECT_CHARS).collect());
+
+        match claimed_rights(&claims, now) {
+            Ok(rights) => Ok(key_grant.limited_by(ClaimedRights { subject, ..rights })),
+            Err(why) => Err(Refusal {
+                why,
+                jwt_subject: subject,
+            }),
+        }
+    }
+
+    /// Checks signature, issuer and audience. Returns the claims, and the grant of the key that signed.
+    fn verify(&self, token: &str) -> Result<(Claims, Grant), Unauthorized> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(Unauthorized::Wrong);
+        }
+        let header = jsonwebtoken::decode_header(token).map_err(|_| Unauthorized::Wrong)?;
+        let keys = self.0.keys.read();
+        if keys.is_empty() {
+            return Err(Unauthorized::NoIssuerKeys);
+        }
+
+        // The key decides the algorithm. A token that names another one is tried with no key.
+        let candidates = keys.iter().filter(|(key, _)| {
+            let has_other_id = key.id.is_some() && header.kid.is_some() && key.id != header.kid;
+            key.algorithm == header.alg && !has_other_id
+        });
+        for (key, grant) in candidates {
+            let error = match jsonwebtoken::decode(token, &key.key, &self.validation(key)) {
+                Ok(decoded) => return Ok((decoded.claims, grant.clone())),
+                Err(error) => error,
+            };
+            if let Some(claim) = claim_at_fault(error.kind()) {
+                return Err(Unauthorized::Claim(claim));
+            }
+        }
+        Err(Unauthorized::Wrong)
+    }
+
+    fn validation(&self, key: &IssuerKey) -> Validation {
+        let ExpectedClaims { issuer, audience } = &self.0.expected;
+        let mut validation = Validation::new(key.algorithm);
+
+        // `claimed_rights` checks the times, by the caller's clock.
+        validation.validate_exp = false;
+        validation.required_spec_claims.clear();
+
+        // The library passes a token that lacks a claim, unless that claim is required too.
+        if let Some(issuer) = issuer {
+            validation.set_issuer(&[issuer]);
+            validation.required_spec_claims.insert("iss".to_owned());
+        }
+        validation.validate_aud = audience.is_some();
+        if let Some(audience) = audience {
+            validation.set_audience(&[audience]);
+            validation.required_spec_claims.insert("aud".to_owned());
+        }
+        validation
+    }
+
+    /// Logs that a subject calls from an address, unless that was done lately.
+    pub(super) fn log_use(&self, subject: &str, address: Option<IpAddr>) {
+        let key = (subject.to_owned(), address);
+        if self.0.use_log.lock().pass(key, Instant::now()).is_some() {
+            let address = address.map(tracing::field::display);
+            tracing::info!(jwt_subject = ?subject, address, "accepted a JSON Web Token");
+        }
+    }
+}
+
+/// Returns the claim that the library has refused in a token with a valid signature.
+fn claim_at_fault(error: &ErrorKind) -> Option<&'static str> {
+    match error {
+        ErrorKind::InvalidIssuer => Some("iss"),
+        ErrorKind::InvalidAudience => Some("aud"),
+        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
+            ["iss", "aud"].into_iter().find(|name| name == claim)
+        }
+        _ => None,
+    }
+}
+
+fn claimed_rights(claims: &Claims, now: SystemTime) -> Result<ClaimedRights, Unauthorized> {
+    let expires_at = claims.exp.as_f64().ok_or(Unauthorized::Claim("exp"))?;
+    if expires_at <= unix_seconds(now) {
+        return Err(Unauthorized::Expired);
+    }
+
+    let has_begun = |start: f64| start <= unix_seconds(now) + MAX_CLOCK_LEAD_S;
+    if !claims.nbf.is_null() && !claims.nbf.as_f64().is_some_and(has_begun) {
+        return Err(Unauthorized::Claim("nbf"));
+    }
+
+    let permissions = claims.permissions.as_array().into_iter().flatten();
+    let methods = AllowedMethods::of_permissions(permissions.filter_map(Value::as_str));
+    Ok(ClaimedRights {
+        methods: methods.ok_or(Unauthorized::Claim("permissions"))?,
+        expiry: expiry_of(expires_at, now),
+        subject: None,
+    })
+}

@@ -1,0 +1,60 @@
+//! Follows the edits of a file with credentials.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use tokio::{task::spawn_blocking, time::sleep};
+
+use crate::user_file;
+
+/// Largest file, bytes: 4 KiB for each token of a full one.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+/// Interval at which the file is read. Contents are compared, because times and sizes miss some edits.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for an editor to finish saving, so that the empty file in between disconnects nobody.
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Reads a file once. It may be a pipe.
+pub(super) fn read(path: &Path) -> io::Result<String> {
+    user_file::read_up_to(path, MAX_FILE_BYTES)
+}
+
+/// Reads a file, unless it is a pipe. Opening that would block for ever, with the previous
+/// credentials in force.
+pub(super) fn read_regular(path: &Path) -> io::Result<String> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    read(path)
+}
+
+/// Returns the path if it can be read again.
+pub(super) fn reloadable(path: &Path) -> io::Result<Option<PathBuf>> {
+    Ok(fs::metadata(path)?.is_file().then(|| path.to_owned()))
+}
+
+/// Calls `apply` whenever a file, which had the content `first`, changes or becomes unreadable.
+/// Never ends.
+pub(super) async fn follow(path: &Path, first: &str, mut apply: impl FnMut(io::Result<String>)) {
+    let mut applied = Some(first.to_owned());
+    loop {
+        sleep(RELOAD_INTERVAL).await;
+        if read_again(path.to_owned()).await.ok() == applied {
+            continue;
+        }
+
+        sleep(SETTLE_INTERVAL).await;
+        let content = read_again(path.to_owned()).await;
+        applied = content.as_ref().ok().cloned();
+        apply(content);
+    }
+}
+
+async fn read_again(path: PathBuf) -> io::Result<String> {
+    spawn_blocking(move || read_regular(&path))
+        .await
+        .map_err(io::Error::other)?
+}

@@ -1,0 +1,67 @@
+//! The routes that a limited credential opens.
+//!
+//! Each is listed whole, never by a prefix, so a new route is in no list until somebody adds it.
+
+use axolotl_service::rpc_access::AdminScope;
+use axum::http::request::Parts;
+
+/// What `axolotl backup` calls, with or without `--follow`. The registry's backup is encrypted
+/// with a password that the caller cannot choose.
+const ARCHIVE_ROUTES: &[&str] = &[
+    "GET /status",
+    "GET /genesis",
+    "GET /genesis/summary",
+    "GET /membership",
+    "GET /backup/sources",
+    "GET /backup/archives",
+    "GET /nodes/{id}/snapshot",
+    "GET /nodes/{id}/blocks",
+    "POST /backup/registry",
+    "POST /backup/progress",
+    "POST /backup/success",
+    "POST /backup/failure",
+    "POST /history/offers",
+    "PUT /history/answers/{id}",
+];
+
+const AUDIT_ROUTES: &[&str] = &["GET /events"];
+
+/// What a node reads before anybody has approved it.
+const JOINING_ROUTES: &[&str] = &[
+    "GET /genesis",
+    "GET /genesis/summary",
+    "GET /membership",
+    "GET /discover",
+];
+
+/// Returns whether a request is for a route, such as `GET /nodes/{id}/blocks`.
+pub(super) fn is_route(request: &Parts, route: &str) -> bool {
+    let Some((method, pattern)) = route.split_once(' ') else {
+        return false;
+    };
+
+    let mut segments = request.uri.path().split('/');
+    let has_all_segments = pattern.split('/').all(|expected| {
+        let found = segments.next();
+        found.is_some_and(|found| found == expected || expected == "{id}")
+    });
+    request.method == method && has_all_segments && segments.next().is_none()
+}
+
+pub(super) fn is_any_of(request: &Parts, routes: &[&str]) -> bool {
+    routes.iter().any(|route| is_route(request, route))
+}
+
+/// Returns whether an admin token with this scope may make a request.
+pub(super) fn scope_allows(scope: AdminScope, request: &Parts) -> bool {
+    let routes = match scope {
+        AdminScope::Archive => ARCHIVE_ROUTES,
+        AdminScope::Audit => AUDIT_ROUTES,
+    };
+    is_any_of(request, routes)
+}
+
+/// Returns whether a node that nobody has approved may make a request that reads.
+pub(super) fn is_for_joining(request: &Parts) -> bool {
+    is_any_of(request, JOINING_ROUTES)
+}

@@ -1,0 +1,66 @@
+use std::time::UNIX_EPOCH;
+
+use axolotl_common::registry_api::EventKind;
+use serde_json::json;
+
+use super::*;
+
+/// Returns an entry of a little over 1 KiB.
+fn entry(id: u64, actor: &str, status: u16, time: SystemTime) -> Event {
+    Event {
+        id,
+        time: humantime::format_rfc3339_millis(time).to_string(),
+        kind: EventKind::Decision,
+        node: None,
+        actor: Some(actor.to_owned()),
+        code: "admin_call".to_owned(),
+        message: "x".repeat(1 << 10),
+        data: Some(json!({ "status": status })),
+    }
+}
+
+#[test]
+fn a_flood_displaces_only_calls_of_its_own_actor_and_kind() {
+    let earlier = [
+        entry(1, "ann", 202, UNIX_EPOCH),
+        entry(2, "ann", 409, UNIX_EPOCH),
+        entry(3, "bob", 202, UNIX_EPOCH),
+        entry(4, "bob", 409, UNIX_EPOCH),
+    ];
+    for (status, displaced, quota_bytes) in [
+        (422, 4, REFUSED_QUOTA_BYTES),
+        (202, 3, ACCEPTED_QUOTA_BYTES),
+    ] {
+        let mut quotas = AuditQuotas::of(&earlier);
+        let flood = (100..5_200).map(|id| entry(id, "bob", status, UNIX_EPOCH));
+        let removed: Vec<u64> = flood
+            .flat_map(|event| quotas.admit(&event, UNIX_EPOCH))
+            .map(|key| key.id)
+            .collect();
+
+        assert_eq!(removed[..2], [displaced, 100]);
+        assert!(removed.is_sorted());
+        let kept_kib = 5_101 - removed.len();
+        assert!(
+            (quota_bytes / 1_300..quota_bytes >> 10).contains(&kept_kib),
+            "{kept_kib}"
+        );
+    }
+}
+
+#[test]
+fn expired_entries_of_any_actor_leave_two_at_a_time() {
+    let old = [1, 2, 3].map(|id| entry(id, "ann", 202, UNIX_EPOCH));
+    let mut quotas = AuditQuotas::of(&old);
+
+    let day = Duration::from_hours(24);
+    for (id, age, expected) in [
+        (4, LIFETIME, &[][..]),
+        (5, LIFETIME + day, &[1, 2]),
+        (6, LIFETIME + day, &[3]),
+    ] {
+        let now = UNIX_EPOCH + age;
+        let removed = quotas.admit(&entry(id, "bob", 202, now), now);
+        assert_eq!(Vec::from_iter(removed.iter().map(|key| key.id)), expected);
+    }
+}

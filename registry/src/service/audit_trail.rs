@@ -1,0 +1,230 @@
+//! Writes the audit trail.
+//!
+//! An entry is durable before its call is handled, so a crash leaves no change without one. It is
+//! written again with the outcome. Streams of events wait at an entry until then, so that each
+//! reader gets it once, and whole.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use axolotl_common::registry_api::Event;
+use axolotl_registry_core::{
+    Effect, Now,
+    stored::StoreWrite,
+    types::admin_call::{AdminCall, AuditKey, AuditTrailChange, CallOutcome},
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{Owned, Registry, ServiceError, audit_quotas::AuditQuotas, outside::Outside, story};
+
+/// Interval at which a repeated call counts as new again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Most calls that are remembered to tell their repetitions. Beyond that, some are recorded again.
+const MAX_REMEMBERED_CALLS: usize = 256;
+
+/// What becomes of a call that its actor has made shortly before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    /// It is an entry like any other.
+    Recorded,
+    /// It is recorded only if its outcome differs. Commands repeat such a call while they wait.
+    Folded,
+    /// It is recorded, and goes to the archive with the next change. An archiver fetches the backup
+    /// after each change, so this call would otherwise cause itself for ever.
+    NotArchived,
+}
+
+/// What the writer of the trail keeps in memory.
+#[derive(Debug)]
+pub(super) struct AuditTrail {
+    quotas: AuditQuotas,
+    /// The last call of each actor that could be repeated, and when it was recorded.
+    last_calls: BTreeMap<(String, Option<u32>, String), (AdminCall, Now)>,
+}
+
+impl AuditTrail {
+    pub(super) fn new(stored: &BTreeMap<AuditKey, Event>) -> Self {
+        Self {
+            quotas: AuditQuotas::of(stored.values()),
+            last_calls: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the outcome that the same call has had within the [`REPEAT_INTERVAL`].
+    fn earlier_outcome(&self, call: &AdminCall, now: Now) -> Option<CallOutcome> {
+        let (last, recorded_at) = self.last_calls.get(&Self::slot_of(call))?;
+        let is_same = AdminCall {
+            outcome: None,
+            ..last.clone()
+        } == *call;
+        let is_recent = now < *recorded_at + REPEAT_INTERVAL;
+        last.outcome.clone().filter(|_| is_same && is_recent)
+    }
+
+    fn remember(&mut self, call: AdminCall, now: Now) {
+        if self.last_calls.len() == MAX_REMEMBERED_CALLS {
+            self.last_calls.clear();
+        }
+        self.last_calls.insert(Self::slot_of(&call), (call, now));
+    }
+
+    /// Forgets the calls that change something. After another change, the same call is a new action:
+    /// a maintenance that has ended can begin again.
+    fn forget_changes(&mut self) {
+        self.last_calls.retain(|_, (call, _)| is_download(call));
+    }
+
+    fn slot_of(call: &AdminCall) -> (String, Option<u32>, String) {
+        (call.actor.clone(), call.uid, call.path.clone())
+    }
+}
+
+fn is_download(call: &AdminCall) -> bool {
+    call.method == "GET"
+}
+
+/// The IDs of the entries that await their outcome.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OpenEntries(Arc<Mutex<BTreeSet<u64>>>);
+
+impl OpenEntries {
+    /// Removes the first open entry from a list of events, and all that follow it.
+    pub(super) fn hold_back(&self, events: &mut Vec<Event>) {
+        if let Some(first_open) = self.0.lock().first() {
+            events.retain(|event| event.id < *first_open);
+        }
+    }
+}
+
+/// An entry that awaits its outcome. Streams go on when this is dropped, with or without one.
+#[derive(Debug)]
+struct OpenEntry {
+    event: Event,
+    open_entries: OpenEntries,
+    newest_event: watch::Sender<u64>,
+}
+
+impl Drop for OpenEntry {
+    fn drop(&mut self) {
+        self.open_entries.0.lock().remove(&self.event.id);
+        self.newest_event.send_modify(|_| {});
+    }
+}
+
+/// An administrative call that is being handled.
+#[derive(Debug)]
+pub(crate) struct AuditedCall {
+    call: AdminCall,
+    repetition: Repetition,
+    earlier_outcome: Option<CallOutcome>,
+    /// `None` for a call that is folded.
+    entry: Option<OpenEntry>,
+}
+
+impl AuditedCall {
+    /// Records a call durably, unless it is folded into an earlier one.
+    pub(crate) async fn begin(
+        registry: &Registry,
+        call: AdminCall,
+        repetition: Repetition,
+    ) -> Result<Self, ServiceError> {
+        let begin = move |owned: &mut Owned, outside: &Outside| {
+            let earlier_outcome = owned.audit_trail.earlier_outcome(&call, outside.at().now);
+            let is_folded = repetition == Repetition::Folded && earlier_outcome.is_some();
+            let mut audited = Self {
+                call,
+                repetition,
+                earlier_outcome,
+                entry: None,
+            };
+
+            if !is_folded {
+                let entry = open_entry(owned, outside, &audited.call)?;
+                audited.write(owned, entry.event.clone(), Vec::new())?;
+                audited.entry = Some(entry);
+            }
+            Ok(audited)
+        };
+        registry.run(begin).await
+    }
+
+    /// Completes the entry with the call's outcome.
+    pub(crate) async fn finish(
+        mut self,
+        registry: &Registry,
+        outcome: CallOutcome,
+    ) -> Result<(), ServiceError> {
+        let is_repeated = self.earlier_outcome.as_ref() == Some(&outcome);
+        if self.entry.is_none() && is_repeated {
+            return Ok(());
+        }
+        self.call.outcome = Some(outcome);
+
+        let finish = move |owned: &mut Owned, outside: &Outside| {
+            let entry = match self.entry.take() {
+                Some(entry) => entry,
+                None => open_entry(owned, outside, &self.call)?,
+            };
+            let event = Event {
+                message: self.call.to_string(),
+                data: serde_json::to_value(&self.call).ok(),
+                ..entry.event.clone()
+            };
+            story::log_answered_call(&event, &self.call);
+
+            let removed = owned.audit_trail.quotas.admit(&event, SystemTime::now());
+            self.write(owned, event, removed)?;
+            if self.repetition != Repetition::NotArchived && !is_download(&self.call) {
+                owned.audit_trail.forget_changes();
+            }
+            if self.repetition != Repetition::Recorded && !is_repeated {
+                owned.audit_trail.remember(self.call, outside.at().now);
+            }
+            Ok(())
+        };
+        registry.run(finish).await
+    }
+
+    fn write(
+        &self,
+        owned: &mut Owned,
+        event: Event,
+        removed: Vec<AuditKey>,
+    ) -> Result<(), ServiceError> {
+        let is_exempt =
+            self.repetition == Repetition::NotArchived && self.earlier_outcome.is_some();
+        let change = AuditTrailChange {
+            written: vec![event],
+            removed,
+            needs_backup: !is_exempt,
+        };
+        Ok(owned.store.write(&StoreWrite::AuditTrail(change))?)
+    }
+}
+
+/// Has the core number and log the event of a call. The caller stores it.
+fn open_entry(
+    owned: &mut Owned,
+    outside: &Outside,
+    call: &AdminCall,
+) -> Result<OpenEntry, ServiceError> {
+    let outcome = owned.core.admin().record_call(outside.at(), call.clone());
+    let event = outcome.effects.iter().find_map(|effect| match effect {
+        Effect::Event(event) if event.actor.is_some() => Some(event.clone()),
+        _ => None,
+    });
+    let event = event.expect("the core announces every call");
+
+    outside.open_entries.0.lock().insert(event.id);
+    let entry = OpenEntry {
+        event,
+        open_entries: outside.open_entries.clone(),
+        newest_event: outside.newest_event.clone(),
+    };
+    owned.settle(outside, outcome)?;
+    Ok(entry)
+}

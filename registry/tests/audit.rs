@@ -1,0 +1,278 @@
+//! What the audit trail says, and what it outlasts.
+
+use std::{fs, path::Path};
+
+use axolotl_common::registry_api::Event;
+use axolotl_registry::store::{self, Store};
+use axolotl_registry_server::adopt::{Credentials, adopt, carry_over, with_trails_of};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    streams::read_until,
+    support::{Calls, TestRegistry, key, request, wait_for},
+};
+
+/// Each operator's secret is its name, repeated.
+const OPERATORS: [(&str, &str); 4] = [
+    ("ann", "*"),
+    ("bob", "*"),
+    ("local", "*"),
+    ("auditor", "audit"),
+];
+/// Seed of a node whose key the settings do not approve.
+const STRANGER: u8 = 50;
+
+async fn start(dir: &Path, flags: &[&str]) -> TestRegistry {
+    let file = dir.join("operators");
+    let lines = OPERATORS.map(|(name, scope)| format!("{name} {} {scope}\n", name.repeat(8)));
+    fs::write(&file, lines.concat()).unwrap();
+    TestRegistry::start(
+        dir,
+        &[&["--admin-token-file", file.to_str().unwrap()], flags].concat(),
+    )
+    .await
+}
+
+async fn call(api: &Calls, operator: &str, route: &str, body: &str) -> crate::support::Answer {
+    let (method, path) = route.split_once(' ').unwrap();
+    let request = api
+        .http
+        .request(method.parse().unwrap(), format!("{}{path}", api.url))
+        .bearer_auth(operator.repeat(8))
+        .header("content-type", "application/json");
+    api.send(request.body(body.to_owned())).await.unwrap()
+}
+
+/// Makes a last call, and returns the entries that a stream shows before it.
+async fn trail(api: &Calls) -> Vec<Event> {
+    let marker = format!(
+        "/nodes/node{}/start",
+        crate::support::next_counter() % 1_000_000
+    );
+    let request = api.http.get(format!("{}/events", api.url));
+    let mut stream = request
+        .bearer_auth("auditor".repeat(8))
+        .send()
+        .await
+        .unwrap();
+    call(api, "ann", &format!("POST {marker}"), "").await;
+
+    let text = read_until(&mut stream, &marker).await;
+    let events = text
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Event>(line.strip_prefix("data: ")?).ok());
+    events
+        .filter(|event| event.actor.is_some() && !event.message.contains("/start"))
+        .collect()
+}
+
+fn fields(entries: &[Event], names: &[&str]) -> Vec<Value> {
+    let of_entry = |event: &Event| {
+        names
+            .iter()
+            .map(|name| event.data.as_ref().unwrap()[name].clone())
+            .collect()
+    };
+    entries.iter().map(of_entry).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_has_the_parsed_request_the_address_and_the_outcome() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = start(dir.path(), &[]).await;
+    let api = registry.api();
+    api.register_all(4).await;
+
+    let padding = format!("{}\"padding\": \"{}\",", " ".repeat(300), "x".repeat(5_000));
+    let padded = format!("{{{padding} \"valid_for_\\u0073\": 60.0}}");
+    for (operator, route, body) in [
+        ("bob", "POST /tokens", padded.as_str()),
+        ("bob", "POST /nodes/node9/prune?x=y&%66orce=true", ""),
+        ("bob", "POST /scale", "nonsense"),
+        ("auditor", "POST /tokens/rotate", ""),
+        ("local", "POST /tokens/rotate", ""),
+    ] {
+        call(&api, operator, route, body).await;
+    }
+
+    let entries = trail(&api).await;
+    let expected = [
+        json!(["bob", null, r#"{"valid_for_s":60}"#, 200, null]),
+        json!(["bob", "force=true", null, 404, "nothing_kept"]),
+        json!(["bob", null, null, 400, "not_json"]),
+        json!(["auditor", null, null, 403, "token_limited"]),
+        json!(["token:local", null, null, 200, null]),
+    ];
+    assert_eq!(
+        fields(&entries, &["actor", "query", "body", "status", "error"]),
+        expected
+    );
+    assert_eq!(
+        entries[2].message,
+        "bob requested POST /scale from 127.0.0.1: 400 not_json"
+    );
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_calls_displace_neither_anothers_entry_nor_an_accepted_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = start(dir.path(), &[]).await;
+    let api = registry.api();
+    for operator in ["ann", "bob"] {
+        call(&api, operator, "POST /tokens/rotate", "").await;
+    }
+
+    // Long entries fill the quota with few writes.
+    let blocks = Vec::from_iter((1..=128_u64).map(|range| [range << 52; 2]));
+    let long_body = json!({ "blocks": blocks }).to_string();
+    for _ in 0..100 {
+        call(&api, "bob", "POST /history/loss", &long_body)
+            .await
+            .problem(409);
+    }
+
+    let entries = trail(&api).await;
+    let expected = [
+        json!(["ann", "/tokens/rotate"]),
+        json!(["bob", "/tokens/rotate"]),
+    ];
+    assert_eq!(fields(&entries[..2], &["actor", "path"]), expected);
+    assert!((20..80).contains(&entries.len()), "{}", entries.len());
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_calls_for_a_new_backup_but_fetching_that_does_not_for_ever() {
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
+    fs::write(&password, "a password").unwrap();
+    let registry = start(
+        dir.path(),
+        &["--backup-password-file", password.to_str().unwrap()],
+    )
+    .await;
+    let api = registry.api();
+    let revision = async || {
+        let receipt: Value = call(&api, "ann", "POST /backup/progress", "{}")
+            .await
+            .json();
+        receipt["revision"].as_str().unwrap().to_owned()
+    };
+
+    for (route, is_news) in [
+        ("GET /backup", true),
+        ("GET /backup", true),
+        ("POST /backup/registry", true),
+        ("POST /backup/registry", false),
+    ] {
+        let before = revision().await;
+        assert_eq!(call(&api, "bob", route, "{}").await.status, 200);
+        assert_eq!(revision().await != before, is_news, "{route}");
+    }
+    assert_eq!(trail(&api).await.len(), 4);
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trail_outlasts_a_restored_store_and_a_restarted_chain() {
+    let [lost, restored, restarted] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let data = |dir: &tempfile::TempDir| dir.path().join("data");
+    let open = async |dir| {
+        wait_for("the store", || async {
+            Store::open(&store::directory(&data(dir)))
+        })
+        .await
+    };
+    let actors = async |api: &Calls| fields(&trail(api).await, &["actor"]);
+
+    let registry = start(lost.path(), &[]).await;
+    let api = registry.api();
+    api.register_all(4).await;
+    let genesis = lost.path().join("genesis.json");
+    fs::write(&genesis, api.get("/genesis").await.body).unwrap();
+    call(&api, "ann", "POST /tokens/rotate", "").await;
+    registry.stop().await;
+    let (copy, first_store) = {
+        let store = open(&lost).await;
+        (store.copy().unwrap(), store.load().unwrap())
+    };
+
+    // The copy repeats the number of its start. `trail` would wait for ever if new entries got lower IDs.
+    Store::restore(&store::directory(&data(&restored)), &copy).unwrap();
+    let key_file = |dir| data(dir).join("authority_key");
+    fs::copy(key_file(&lost), key_file(&restored)).unwrap();
+    let registry = start(restored.path(), &[]).await;
+    call(&registry.api(), "bob", "GET /backup", "").await;
+    assert_eq!(
+        actors(&registry.api()).await,
+        [json!(["ann"]), json!(["bob"])]
+    );
+    registry.stop().await;
+
+    let both = with_trails_of(&first_store, &[open(&restored).await.load().unwrap()]);
+    adopt(
+        &data(&restarted),
+        &key_file(&restarted),
+        &genesis,
+        &key_file(&lost),
+        Credentials::default(),
+        None,
+    )
+    .unwrap();
+    for _ in 0..2 {
+        carry_over(&data(&restarted), &both, true).unwrap();
+    }
+    let registry = start(restarted.path(), &[]).await;
+    assert_eq!(
+        actors(&registry.api()).await,
+        [json!(["ann"]), json!(["bob"])]
+    );
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_barred_key_loses_its_streams_and_its_heartbeat() {
+    let dir = tempfile::tempdir().unwrap();
+    let read_token = dir.path().join("read_token");
+    let registry = start(
+        dir.path(),
+        &["--read-token-file", read_token.to_str().unwrap()],
+    )
+    .await;
+    let api = registry.api();
+    api.register_all(4).await;
+    let (stranger, label) = (key(STRANGER), format!("node{STRANGER}"));
+    assert_eq!(
+        api.register(&stranger, &request(STRANGER)).await.status,
+        200
+    );
+    let signed = async |path: &str| api.signed_get(&stranger, path).send().await.unwrap();
+    assert_eq!(signed("/events").await.status(), 403);
+
+    call(&api, "ann", &format!("POST /nodes/{label}/approve"), "").await;
+    let streams = [signed("/events").await, signed("/live").await];
+    call(&api, "ann", &format!("POST /nodes/{label}/revoke"), "").await;
+    call(
+        &api,
+        "ann",
+        &format!("{} /nodes/{label}", Method::DELETE),
+        "",
+    )
+    .await;
+
+    for stream in streams {
+        assert_eq!(stream.status(), 200);
+        let text = stream
+            .text()
+            .await
+            .expect("the stream ends with the approval");
+        assert!(!text.contains("DELETE"), "{text}");
+    }
+    assert_eq!(
+        signed(&format!("/health?node_id={label}")).await.status(),
+        403
+    );
+    registry.stop().await;
+}
