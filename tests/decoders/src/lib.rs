@@ -8,17 +8,21 @@
 mod mutate;
 mod samples;
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, UNIX_EPOCH},
+};
 
 pub use mutate::mutated;
 
 use axolotl_chain::{
     BlockFeedFrame, SnapshotAnswer, SnapshotRequest, TrustedBlock,
     receipt_proof::{self, ReceiptProof},
+    stored::StoredHistoryRequest,
 };
 use axolotl_client::wallet::Keystore;
 use axolotl_common::{
-    ChainId, EpochRecord, FinalityProof, PublicKey, SignedRecord, ValidatorSet,
+    ChainId, EpochRecord, FinalityProof, Height, PublicKey, SignedRecord, ValidatorSet,
     crypto::{domain, sign_bytes},
     genesis::{DEV_CHAIN_ID, GenesisDocument},
     json,
@@ -37,9 +41,12 @@ use axolotl_ledger::{
 use axolotl_network::fuzzing as network;
 use axolotl_registry_core as registry;
 use axolotl_rpc::followers::protocol as followers;
-use axolotl_service::http_server::{
-    BodyBudget,
-    websocket::{MessageReader, ReadError, Received, text_head},
+use axolotl_service::{
+    http_server::{
+        BodyBudget,
+        websocket::{MessageReader, ReadError, Received, text_head},
+    },
+    rpc_access::{ExpectedClaims, JwtIssuer, RpcAccess},
 };
 use axolotl_storage::{
     block_log::{BlockRecord, decode_receipts, raw_transactions},
@@ -50,6 +57,8 @@ use axolotl_storage::{
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+
+use self::samples::other_servers;
 
 /// Largest block of the chains that samples belong to, bytes.
 const MAX_BLOCK_BYTES: usize = 2 << 20;
@@ -134,6 +143,32 @@ fn has_fraction(value: &Value) -> bool {
 
 fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
+}
+
+fn issuer(keys: &str) -> Option<JwtIssuer> {
+    let expected = ExpectedClaims {
+        issuer: Some("issuer".to_owned()),
+        audience: Some("audience".to_owned()),
+    };
+    JwtIssuer::with_keys(keys, expected).ok()
+}
+
+/// Shows a token to a server. No input has a valid signature, so all must be refused.
+fn issued_token(bytes: &[u8]) -> Option<Vec<u8>> {
+    let access = RpcAccess {
+        issuer: issuer(&other_servers::key_set()),
+        ..RpcAccess::default()
+    };
+    let header = format!("Bearer {}", text(bytes)?).parse().ok()?;
+    let headers = [("authorization".parse().ok()?, header)]
+        .into_iter()
+        .collect();
+
+    assert!(
+        access.admit(&headers, UNIX_EPOCH).is_err(),
+        "a forged token was admitted"
+    );
+    Some(bytes.to_vec())
 }
 
 /// Reads a genesis document as a stream, as nodes do. The path through memory must find the same genesis.
@@ -261,6 +296,59 @@ pub const DECODERS: &[Decoder] = &[
         samples: samples::announcements,
         recode: borsh::<followers::Announcement>,
         is_canonical: false,
+    },
+    Decoder {
+        name: "upstream-response",
+        covers: &["node/src/follow/response.rs"],
+        samples: other_servers::upstream_responses,
+        recode: axolotl_node::fuzzing::upstream_response,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "upstream-transaction",
+        covers: &["node/rpc/src/forward.rs", "node/rpc/src/fuzzing.rs"],
+        samples: other_servers::upstream_transactions,
+        recode: axolotl_rpc::fuzzing::upstream_transaction,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "old-node-answer",
+        covers: &["gateway/src/history/answer.rs"],
+        samples: other_servers::old_answers,
+        recode: axolotl_gateway::fuzzing::old_answer,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "old-node-block",
+        covers: &["tools/genesis/src/import/replay/block.rs"],
+        samples: other_servers::old_blocks,
+        recode: import::fuzzing::old_block,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "stored-history-request",
+        covers: &["node/chain/src/stored.rs"],
+        samples: || {
+            let requests = [StoredHistoryRequest::Blocks, StoredHistoryRequest::Receipts];
+            let encoded = requests.map(|request| borsh::to_vec(&request(Height(9), 64)));
+            encoded.into_iter().flatten().collect()
+        },
+        recode: borsh::<StoredHistoryRequest>,
+        is_canonical: false,
+    },
+    Decoder {
+        name: "issuer-keys",
+        covers: &["common/service/src/rpc_access/issuer/keys.rs"],
+        samples: other_servers::issuer_keys,
+        recode: |bytes| issuer(text(bytes)?).map(|_| bytes.to_vec()),
+        is_canonical: true,
+    },
+    Decoder {
+        name: "issued-token",
+        covers: &["common/service/src/rpc_access/issuer.rs"],
+        samples: other_servers::issued_tokens,
+        recode: issued_token,
+        is_canonical: true,
     },
     Decoder {
         name: "block-feed",

@@ -2,6 +2,7 @@
 
 mod clients;
 mod imports;
+pub(crate) mod other_servers;
 
 pub(crate) use clients::{calls, faucet, gateway_calls};
 pub(crate) use imports::{foreign_geneses, state_dumps};

@@ -34,24 +34,12 @@ const EXCEPT: &[(&str, &str)] = &[
         "the node's own file of a few numbers; an unreadable one counts as the worst case",
     ),
     (
-        "node/chain/src/stored.rs",
-        "a request of at most 4 KiB from an approved node; `snapshot-request` covers its only list",
-    ),
-    (
         "node/src/registry_link/readers.rs",
         "bounded answers of readers that the registry authenticated, in the types of state sync",
     ),
     (
         "node/src/follow/genesis.rs",
         "a summary from an upstream, which `genesis-summary` covers",
-    ),
-    (
-        "node/src/follow/forward.rs",
-        "splits a bounded response into results, which stay text",
-    ),
-    (
-        "node/rpc/src/forward.rs",
-        "a bounded result of an upstream; `transaction` covers what is kept of it",
     ),
     (
         "registry/src/replica/lookout.rs",
@@ -190,10 +178,6 @@ const EXCEPT: &[(&str, &str)] = &[
         "answers of the chain's own nodes, bounded in size",
     ),
     (
-        "gateway/src/history/answer.rs",
-        "answers of the node that the operator names, bounded in size",
-    ),
-    (
         "gateway/src/pin.rs",
         "the gateway's own file, which its tests damage",
     ),
@@ -277,10 +261,6 @@ const EXCEPT: &[(&str, &str)] = &[
     (
         "tools/genesis/src/import/old_node/transport.rs",
         "bounded answers of the node that the user of a command names",
-    ),
-    (
-        "tools/genesis/src/import/replay/block.rs",
-        "a field of such an answer",
     ),
     (
         "tools/genesis/src/import/replay/state.rs",
