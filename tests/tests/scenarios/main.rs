@@ -1,6 +1,7 @@
 //! Scenarios on real clusters. Those in a module named `system` or `timed` belong to the system tier; see docs/testing.md.
 
 mod accepted_transactions;
+mod access;
 mod cluster_basics;
 mod cluster_failures;
 mod earlier_formats;

@@ -44,12 +44,13 @@ fn ape(environment: &Path, url: &str) -> Command {
 async fn run_the_rest(environment: &Path, cluster: &mut Cluster) -> anyhow::Result<()> {
     let gateway = cluster.start_gateway_without_signer().await?;
     let mut pytest = python::pytest(environment, &python::clients());
-    // The first runs while nodes are killed; the others make no JSON-RPC call.
+    // The first runs while nodes are killed; the others make no JSON-RPC call at this gateway.
     pytest
         .args(
             [
                 "test_accounts.py",
                 "test_contracts.py",
+                "test_issuer.py",
                 "test_registry_api.py",
             ]
             .map(|file| format!("--ignore={file}")),
@@ -117,6 +118,7 @@ async fn python_clients_work_unmodified() -> anyhow::Result<()> {
         .collect();
     let mut pytest = python::pytest(&environment, &python::clients());
     pytest
+        .arg("--ignore=test_issuer.py")
         .env("AXOLOTL_RPC_URLS", urls.join(","))
         .env("AXOLOTL_REGISTRY_URL", cluster.registry_url())
         .env("AXOLOTL_TOOL", binaries::axolotl()?);
@@ -150,5 +152,19 @@ async fn schemathesis_finds_nothing_in_the_calls_of_operators() -> anyhow::Resul
         .env("AXOLOTL_REGISTRY_URL", cluster.registry_url())
         .env("AXOLOTL_ADMIN_TOKEN_FILE", token);
     python::run("pytest", &mut pytest, run_timeout()).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_takes_the_tokens_that_pyjwt_issues() -> anyhow::Result<()> {
+    let environment = python::environment().await?;
+    let cluster = Cluster::start(1).await?;
+
+    let mut pytest = python::pytest(&environment, &python::clients().join("test_issuer.py"));
+    pytest
+        .env("AXOLOTL_PROGRAM", binaries::axolotl()?)
+        .env("AXOLOTL_NODE_URL", cluster.rpcs()?[0].url());
+    python::run("pytest", &mut pytest, run_timeout()).await?;
+
     cluster.finish().await
 }

@@ -5,6 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_tests::{
+    events,
     processes::{self, Signal},
     wait,
 };
@@ -88,6 +89,7 @@ pub(super) async fn verify(site: &Site) -> anyhow::Result<()> {
 /// Loses every process and disk of a site with managed nodes and one registry, and restores it up to a height or the archive's end.
 /// The restored chain must then replace a validator.
 pub(super) async fn lose_site(site: &mut Site, height: Option<u64>) -> anyhow::Result<()> {
+    let audited = archive_an_audit_entry(site).await?;
     let before = site.status().await?;
     let archived = before
         .backup_archive
@@ -133,6 +135,32 @@ pub(super) async fn lose_site(site: &mut Site, height: Option<u64>) -> anyhow::R
     site.start_stopped()?;
     let after = checks::settled(site).await?;
     ensure!(after.epoch > before.epoch, "the epoch is {}", after.epoch);
+    let kept = audit_times(site).await?;
+    ensure!(
+        kept.starts_with(&audited),
+        "the trail was {audited:?}, and is {kept:?}"
+    );
+
     outages::lose_nodes(site, &outages::node_losses(&after)[0]).await?;
     caught_up(site).await.map(drop)
+}
+
+/// Returns the times of the entries in the audit trail.
+async fn audit_times(site: &Site) -> anyhow::Result<Vec<String>> {
+    let events = events::read(&site.http, &site.units[site.registry()].url).await?;
+    let entries = events.into_iter().filter(|event| event.actor.is_some());
+    Ok(entries.map(|event| event.time).collect())
+}
+
+/// Makes an administrative call, and waits until the registry in the archive has its entry. Returns the trail's times.
+async fn archive_an_audit_entry(site: &Site) -> anyhow::Result<Vec<String>> {
+    site.operate("tokens create").await?;
+    let times = audit_times(site).await?;
+    let newest = times.last().context("the trail is empty")?;
+
+    let search = format!(
+        "rm -rf probe && axolotl registry restore {ARCHIVE} --data-dir probe --port 1 && grep -rqF {newest} probe/store"
+    );
+    eventually("the entry in the archive", || site.shell.run(&search)).await?;
+    Ok(times)
 }
