@@ -53,16 +53,20 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
             format!("{}; {advice}", shown.summary),
         ))
     });
-    // These two say only that validators are missing, and not why.
+    let missing_owners = recovery
+        .and_then(|shown| shown.advice.as_ref())
+        .filter(|advice| advice.code == "owners_missing");
+    // These say only that validators are missing, and not why.
     let is_specific = |advice: &Notice| {
-        [
-            RecoveryAdvice::BringBack {
-                platform: state.rules.platform,
-            },
-            RecoveryAdvice::AddNodes,
-        ]
-        .iter()
-        .all(|general| general.code() != advice.code)
+        missing_owners.is_none()
+            && [
+                RecoveryAdvice::BringBack {
+                    platform: state.rules.platform,
+                },
+                RecoveryAdvice::AddNodes,
+            ]
+            .iter()
+            .all(|general| general.code() != advice.code)
     };
     let inhibitor = deployment.permits.inhibitors().iter().find(|inhibitor| {
         matches!(
@@ -86,7 +90,14 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
             _,
             Some(inhibitor @ Inhibitor::RuntimeDown { .. }),
         ) => inhibitor.into(),
-        (remedy, ..) => Notice::from(&remedy),
+        (remedy, ..) => {
+            // The owners may be gone for good, but it is likelier that their nodes can be started.
+            let mut advice = Notice::from(&remedy);
+            if let Some(missing_owners) = missing_owners {
+                advice.message = format!("{}; {missing_owners}", advice.message);
+            }
+            advice
+        }
     }
 }
 
