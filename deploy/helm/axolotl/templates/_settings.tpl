@@ -34,6 +34,9 @@ tls_port: ""
 admin_token_file: registry.keysSecret
 authority_key_file: registry.keysSecret
 {{- end }}
+{{- if hasKey .Values.gateway "stopDelaySeconds" }}
+gateway_stop_delay: gateway.stopDelaySeconds
+{{- end }}
 {{- if .Values.ipv6 }}
 tls_bind_addr: ""
 {{- end }}
