@@ -4,11 +4,12 @@
 //! accounts for, fails the test.
 
 mod site;
+mod system;
 
 use std::{collections::BTreeSet, fs};
 
 use anyhow::{Context, ensure};
-use axolotl_tests::{binaries::repository, cluster::START, wait};
+use axolotl_tests::{binaries::repository, cluster::START};
 use serde_json::{Value, json};
 
 use self::site::{
@@ -198,34 +199,6 @@ async fn every_route_and_method_admits_exactly_the_credentials_of_its_row() -> a
     site.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_archiving_is_enough_for_single_and_continuous_backups() -> anyhow::Result<()> {
-    let site = Site::start().await?;
-
-    let mut archiver = site.backup("archive --follow")?.spawn()?;
-    wait::until("the archive", START, async || {
-        let status: Value = site.read(Server::Registry, "GET /status").await?.parse()?;
-        ensure!(
-            status["archive"]["height"].as_u64() > Some(0),
-            "{}",
-            status["archive"]
-        );
-        Ok(())
-    })
-    .await?;
-    archiver.kill().await?;
-
-    let single = site.backup("single --keep 1")?.output().await?;
-    ensure!(
-        single.status.success(),
-        "{}",
-        String::from_utf8_lossy(&single.stderr)
-    );
-    let metrics = site.read(Server::Registry, "GET /metrics").await?;
-    ensure!(!metrics.contains("token_limited"), "a call was refused");
-    site.finish().await
-}
-
 /// Checks that a server has no route without a row.
 async fn check_complete(
     site: &Site,
@@ -289,7 +262,9 @@ async fn allowed_methods(
     let batch = Value::from_iter(methods.iter().map(call));
 
     let request = site.request(server, "POST /", credential, batch.to_string())?;
+    // A gateway relays each call of the batch, which may outlast the deadline of a single call.
     let response = request
+        .timeout(START)
         .header("content-type", "application/json")
         .send()
         .await?;
