@@ -108,15 +108,18 @@ fn now_ms() -> anyhow::Result<u64> {
         .try_into()?)
 }
 
-fn jwt(algorithm: &str, claims: &Value, sign: impl FnOnce(&[u8]) -> Vec<u8>) -> String {
+fn jwt<S: AsRef<[u8]>>(
+    algorithm: &str,
+    claims: &Value,
+    sign: impl FnOnce(&[u8]) -> Option<S>,
+) -> anyhow::Result<String> {
     let parts = [&json!({ "alg": algorithm }), claims];
     let signed = parts
         .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
         .join(".");
-    format!(
-        "{signed}.{}",
-        URL_SAFE_NO_PAD.encode(sign(signed.as_bytes()))
-    )
+
+    let signature = sign(signed.as_bytes()).context("signing failed")?;
+    Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
 impl Site {
@@ -270,11 +273,11 @@ impl Site {
             Credential::Missing => request,
             Credential::SharedSecretJwt => {
                 let key = hmac::Key::new(hmac::HMAC_SHA256, &SHARED_SECRET);
-                let sign = |signed: &[u8]| hmac::sign(&key, signed).as_ref().to_vec();
-                request.bearer_auth(jwt("HS256", &json!({ "iat": now_s }), sign))
+                let sign = |signed: &[u8]| Some(hmac::sign(&key, signed));
+                request.bearer_auth(jwt("HS256", &json!({ "iat": now_s }), sign)?)
             }
-            Credential::IssuedJwt => request.bearer_auth(self.issue(now_s + 600)),
-            Credential::ExpiredJwt => request.bearer_auth(self.issue(now_s - 1)),
+            Credential::IssuedJwt => request.bearer_auth(self.issue(now_s + 600)?),
+            Credential::ExpiredJwt => request.bearer_auth(self.issue(now_s - 1)?),
             Credential::ApprovedKey | Credential::UnapprovedKey | Credential::BarredKey => {
                 let counter = self.request_counter.fetch_add(1, Ordering::Relaxed);
                 let signature = RequestSignature::new(
@@ -305,18 +308,14 @@ impl Site {
         Ok(request.header(HEADER_TOKEN, proof.to_string()))
     }
 
-    fn issue(&self, expiry_s: u64) -> String {
+    fn issue(&self, expiry_s: u64) -> anyhow::Result<String> {
         let claims =
             json!({ "sub": "carol", "exp": expiry_s, "permissions": ["net:*", "eth:blockNumber"] });
-        jwt("ES256", &claims, |signed| {
-            let (der, random) = (self.issuer_key.serialize_der(), SystemRandom::new());
-            let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random);
-            key.unwrap()
-                .sign(&random, signed)
-                .unwrap()
-                .as_ref()
-                .to_vec()
-        })
+        let (der, random) = (self.issuer_key.serialize_der(), SystemRandom::new());
+        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).ok();
+        let key = key.context("the issuer's key is not for ES256")?;
+
+        jwt("ES256", &claims, |signed| key.sign(&random, signed).ok())
     }
 
     /// Calls a route with a body that no handler accepts, and returns the status. With `has_wrong_type`, even a
