@@ -199,7 +199,10 @@ def approve(members):
 @contextmanager
 def transfers(members, max_gap=MAX_GAP_SECONDS, recoveries=0):
     """Each member sends through its gateways in turn. Afterwards all must have every receipt, and so many quorums were recovered."""
-    count_recoveries = lambda: members[-1].axolotl("axolotl owner history --json").count('"recovery"')  # noqa: E731
+
+    def count_recoveries():
+        return members[-1].axolotl("axolotl owner history --json").count('"recovery"')
+
     recoveries += count_recoveries()
     receipts, times, is_done = [], [time.monotonic()], threading.Event()
 
