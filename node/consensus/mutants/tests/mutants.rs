@@ -569,7 +569,7 @@ fn detects_a_vote_that_swaps_can_void_or_starve_or_that_outlasts_its_expiry() {
     let carried = |seed| vote(seed, Ending::Carried);
     finds(Mutant::MotionApprovalsDropped, "vote", 4, carried);
     finds(OfRegistry::MotionRewritten, "vote", 8, carried);
-    finds(OfRegistry::SwapsStarveMotion, "starved", 8, carried);
+    finds(OfRegistry::SwapsStarveMotion, "vote", 8, carried);
     finds(Mutant::ExpiredMotionPrevoted, "expiry", 8, |seed| {
         vote(seed, Ending::Expired)
     });

@@ -49,7 +49,13 @@ impl World {
     pub(super) fn vote_step(&mut self, step: VoteStep) -> Result<(), Violation> {
         match step {
             VoteStep::Propose(subject) => self.propose_motion(subject),
-            VoteStep::Approve(owner) => self.approve_motion(owner),
+            VoteStep::Approve(owner) => {
+                // Wall clocks stand still otherwise, so a rewritten motion would equal the first.
+                for node in &mut self.nodes {
+                    node.wall_clock += 60;
+                }
+                self.approve_motion(owner)
+            }
             VoteStep::Revoke(count) => self.revoke_keys(count),
             VoteStep::Withdraw => {
                 let which = self.first_registry().unwrap();
