@@ -59,7 +59,7 @@ pub use self::{
     },
     readiness::{
         AWAITING_HEARTBEATS, ChainHalt, HALTED, HUNG, HealingReadiness, NodeLossForecast,
-        STORE_DEGRADED, UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
+        OWNERS_MISSING, STORE_DEGRADED, UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
     },
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{FinalityLatency, NodeResourceUsage, ReadLoad},

@@ -44,7 +44,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     CallError, ClockReadings, ControlStream, Core, CoreSettings, InputOutcome, Now, SentDirectives,
-    VerifiedCaller, check_access,
+    VerifiedCaller,
     instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Plan, PlanAction},
 };
@@ -488,15 +488,7 @@ impl Registry {
     /// `POST /disk-full`.
     pub async fn disk_full(&self, signed: VerifiedCaller) -> Result<(), ServiceError> {
         self.of_node(&signed.key)
-            .run(move |owned, outside| {
-                let state = owned.core.state();
-                if let Some(node) = state.nodes.by_key(&signed.key) {
-                    check_access(state, &node.record).map_err(CallError::from)?;
-                }
-
-                let outcome = owned.core.nodes().report_full_disk(outside.at(), signed);
-                Ok(owned.settle(outside, outcome)??)
-            })
+            .call(move |core, at| core.nodes().report_full_disk(at, signed))
             .await
     }
 

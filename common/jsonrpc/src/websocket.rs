@@ -217,7 +217,7 @@ impl<B: Backend> Session<'_, B> {
             let needed = publisher.is_active().then_some("eth_subscribe");
             let next = tokio::select! {
                 () = grant.withdrawn(needed) => {
-                    return End::new(CloseCode::Policy, "the token was revoked, or may no longer subscribe").into();
+                    return End::new(CloseCode::Policy, "the token has expired, was revoked, or may no longer subscribe").into();
                 }
                 () = config.closing.cancelled() => {
                     return End::new(CloseCode::Away, format!("the {} is shutting down", config.name)).into();

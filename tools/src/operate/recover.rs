@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::bail;
 use axolotl_common::{
     BlockRanges,
-    registry_api::{HistoryLoss, RecoverRequest, StatusResponse},
+    registry_api::{HistoryLoss, OWNERS_MISSING, RecoverRequest, StatusResponse},
 };
 use axolotl_settings::Sources;
 use clap::Args;
@@ -48,7 +48,7 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
 
     // The question below would promise that the chain continues.
     if let Some(advice) = &recovery.advice
-        && advice.code == "owners_missing"
+        && advice.code == OWNERS_MISSING
         && approvals.is_empty()
     {
         bail!("{}", advice.message);

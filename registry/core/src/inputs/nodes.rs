@@ -11,7 +11,7 @@ use axolotl_common::{
 
 use super::Core;
 use crate::{
-    Now,
+    Now, check_access,
     features::history::{self, restoration},
     kernel::handlers::{
         refused,
@@ -124,7 +124,12 @@ impl NodeInputs<'_> {
         signed: VerifiedCaller,
     ) -> InputOutcome<Result<(), CallError>> {
         self.core.turn(at, |core, _| {
-            let nodes = &mut core.cluster.kernel.nodes;
+            let state = &mut core.cluster.kernel;
+            if let Some(node) = state.nodes.by_key(&signed.key) {
+                check_access(state, &node.record)?;
+            }
+
+            let nodes = &mut state.nodes;
             nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
             Ok(nodes.note_full_disk(at.now, &signed.key)?)
         })

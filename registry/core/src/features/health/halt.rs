@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{ChainHalt, CodedNotice, NodeState, Notice},
+    registry_api::{ChainHalt, CodedNotice, NodeState, Notice, OWNERS_MISSING},
 };
 
 use super::readiness::Deployment;
@@ -55,19 +55,15 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     });
     let missing_owners = recovery
         .and_then(|shown| shown.advice.as_ref())
-        .filter(|advice| advice.code == "owners_missing");
+        .filter(|advice| advice.code == OWNERS_MISSING);
+
     // These say only that validators are missing, and not why.
-    let is_specific = |advice: &Notice| {
-        missing_owners.is_none()
-            && [
-                RecoveryAdvice::BringBack {
-                    platform: state.rules.platform,
-                },
-                RecoveryAdvice::AddNodes,
-            ]
-            .iter()
-            .all(|general| general.code() != advice.code)
+    let bring_back = RecoveryAdvice::BringBack {
+        platform: state.rules.platform,
     };
+    let general_codes = [OWNERS_MISSING, bring_back.code(), RecoveryAdvice::AddNodes.code()];
+    let is_specific = |advice: &Notice| !general_codes.contains(&advice.code.as_str());
+
     let inhibitor = deployment.permits.inhibitors().iter().find(|inhibitor| {
         matches!(
             inhibitor,
