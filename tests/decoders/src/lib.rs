@@ -326,6 +326,24 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: true,
     },
     Decoder {
+        name: "old-chain-answers",
+        covers: &["common/old-chain/src/proof/transaction.rs"],
+        samples: axolotl_old_chain::fuzzing::answer_samples,
+        recode: axolotl_old_chain::fuzzing::answers,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "old-chain-copy",
+        covers: &[
+            "common/old-chain/src/chunk.rs",
+            "common/old-chain/src/fuzzing.rs",
+            "common/old-chain/src/manifest.rs",
+        ],
+        samples: axolotl_old_chain::fuzzing::stored_samples,
+        recode: axolotl_old_chain::fuzzing::stored,
+        is_canonical: true,
+    },
+    Decoder {
         name: "stored-history-request",
         covers: &["node/chain/src/stored.rs"],
         samples: || {

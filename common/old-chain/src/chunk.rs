@@ -1,0 +1,196 @@
+//! Consecutive blocks as lines of JSON, one for each block.
+//!
+//! ```text
+//! {"rule":"qbft","header":{…},"transactions":[…],"receipts":[…]}
+//! ```
+//!
+//! A header has no `hash`, and only the first one of a chunk has its `parentHash`. They follow from
+//! the other fields and the rule, and they would be a ninth of the copy of a quiet chain.
+
+use std::collections::BTreeSet;
+
+use alloy_primitives::B256;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json, value::RawValue};
+
+use crate::{
+    ProvenBlock, log_filter,
+    proof::header::{HashRule, HeaderFields},
+};
+
+/// Most blocks in a chunk. Reading one block decompresses all, and hashes those before it.
+const MAX_BLOCKS: u32 = 256;
+
+/// Length of the lines from which a chunk takes no further block.
+const FULL_BYTES: usize = 512 << 10;
+
+/// The transactions and receipts of a block, as JSON.
+#[derive(Debug, Deserialize)]
+pub struct Body {
+    /// The results of `eth_getTransactionByHash`, in the order of the block.
+    pub transactions: Vec<Box<RawValue>>,
+    /// The results of `eth_getTransactionReceipt`, in the same order.
+    pub receipts: Vec<Box<RawValue>>,
+}
+
+impl Body {
+    /// Returns the hashes of the transactions.
+    pub fn transaction_hashes(&self) -> Vec<B256> {
+        #[derive(Deserialize)]
+        struct Transaction {
+            hash: B256,
+        }
+
+        // Each transaction has passed its proof, so it has a hash.
+        let hash = |json: &RawValue| serde_json::from_str::<Transaction>(json.get()).ok();
+        self.transactions
+            .iter()
+            .map(|json| hash(json).map_or(B256::ZERO, |found| found.hash))
+            .collect()
+    }
+
+    /// Returns the logs of all receipts, in their order.
+    pub fn logs(&self) -> impl Iterator<Item = &RawValue> {
+        #[derive(Deserialize)]
+        struct Receipt<'a> {
+            #[serde(borrow)]
+            logs: Vec<&'a RawValue>,
+        }
+
+        // Each receipt has passed its proof, so it has a list of logs.
+        self.receipts
+            .iter()
+            .filter_map(|json| serde_json::from_str::<Receipt<'_>>(json.get()).ok())
+            .flat_map(|receipt| receipt.logs)
+    }
+}
+
+/// A block of the copy.
+#[derive(Debug)]
+pub struct CopiedBlock {
+    /// Its hash.
+    pub hash: B256,
+    /// The result of `eth_getBlockByNumber`, without `transactions`.
+    pub header: Map<String, Value>,
+    /// Its transactions and receipts.
+    pub body: Body,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    rule: HashRule,
+    header: &'a Map<String, Value>,
+    transactions: &'a [Value],
+    receipts: &'a [Value],
+}
+
+/// What a line has before its body.
+#[derive(Deserialize)]
+struct LineStart<Header> {
+    rule: HashRule,
+    header: Header,
+}
+
+/// The chunk that is being filled.
+#[derive(Default)]
+pub(crate) struct ChunkBuilder {
+    pub(crate) lines: Vec<u8>,
+    pub(crate) blocks: u32,
+    log_keys: BTreeSet<B256>,
+}
+
+impl ChunkBuilder {
+    pub(crate) fn push(&mut self, mut block: ProvenBlock) {
+        block.header.remove("hash");
+        if self.blocks > 0 {
+            block.header.remove("parentHash");
+        }
+
+        let line = Line {
+            rule: block.rule,
+            header: &block.header,
+            transactions: &block.transactions,
+            receipts: &block.receipts,
+        };
+        serde_json::to_writer(&mut self.lines, &line).expect("JSON can be written to memory");
+        self.lines.push(b'\n');
+
+        self.blocks += 1;
+        self.log_keys.extend(block.log_keys);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.blocks >= MAX_BLOCKS || self.lines.len() >= FULL_BYTES
+    }
+
+    pub(crate) fn log_filter(&self) -> Vec<u8> {
+        log_filter::build(&self.log_keys)
+    }
+}
+
+/// A chunk that was read. Its methods return `None` if a line is not what the builder writes.
+pub(crate) struct Chunk {
+    pub(crate) first: u64,
+    pub(crate) lines: String,
+}
+
+impl Chunk {
+    pub(crate) fn body(&self, height: u64) -> Option<Body> {
+        let place = usize::try_from(height.checked_sub(self.first)?).ok()?;
+        serde_json::from_str(self.lines.lines().nth(place)?).ok()
+    }
+
+    /// Returns each height with its body.
+    pub(crate) fn bodies(&self) -> impl Iterator<Item = (u64, Option<Body>)> {
+        let bodies = self.lines.lines().map(serde_json::from_str);
+        (self.first..).zip(bodies.map(Result::ok))
+    }
+
+    pub(crate) fn block(&self, height: u64) -> Option<CopiedBlock> {
+        let place = usize::try_from(height.checked_sub(self.first)?).ok()?;
+        self.hashed_lines().nth(place)??.block()
+    }
+
+    /// Returns each height with its block.
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, Option<CopiedBlock>)> {
+        (self.first..).zip(self.hashed_lines().map(|line| line?.block()))
+    }
+
+    /// Restores the hashes, each from the one before it.
+    fn hashed_lines(&self) -> impl Iterator<Item = Option<HashedLine<'_>>> {
+        let mut previous = None;
+        self.lines.lines().map(move |line| {
+            let LineStart::<HeaderFields> { rule, mut header } = serde_json::from_str(line).ok()?;
+            header.parent_hash = previous.take().or(header.parent_hash);
+
+            let hash = header.hash(rule)?;
+            previous = Some(hash);
+            Some(HashedLine {
+                line,
+                hash,
+                parent_hash: header.parent_hash?,
+            })
+        })
+    }
+}
+
+struct HashedLine<'a> {
+    line: &'a str,
+    hash: B256,
+    parent_hash: B256,
+}
+
+impl HashedLine<'_> {
+    fn block(&self) -> Option<CopiedBlock> {
+        let start: LineStart<Map<String, Value>> = serde_json::from_str(self.line).ok()?;
+        let mut header = start.header;
+        header.insert("hash".to_owned(), json!(self.hash));
+        header.insert("parentHash".to_owned(), json!(self.parent_hash));
+
+        Some(CopiedBlock {
+            hash: self.hash,
+            header,
+            body: serde_json::from_str(self.line).ok()?,
+        })
+    }
+}

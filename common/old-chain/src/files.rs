@@ -1,0 +1,101 @@
+//! Reads parts of files, and writes files that appear whole or not at all.
+
+use std::{
+    fs::{self, File},
+    io::{BufWriter, Write},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use axolotl_files::{At, FileError, sync_dir};
+
+use crate::CopyError;
+
+/// Extension of a file that is still being written.
+pub(crate) const PARTIAL: &str = "partial";
+
+/// A finished file.
+pub(crate) struct SealedFile {
+    file: File,
+    path: PathBuf,
+    length: u64,
+}
+
+impl SealedFile {
+    /// Opens a file that was written with this length.
+    pub(crate) fn open(path: PathBuf, length: u64) -> Result<Self, CopyError> {
+        let file = File::open(&path).at("open", &path)?;
+        if file.metadata().at("stat", &path)?.len() != length {
+            return Err(CopyError::Damaged(path));
+        }
+        Ok(Self { file, path, length })
+    }
+
+    /// Returns a part of the file. Its bounds may come from damaged bytes, so they are checked
+    /// before anything is allocated.
+    pub(crate) fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, CopyError> {
+        if offset.saturating_add(length) > self.length {
+            return Err(self.damaged());
+        }
+
+        let mut bytes = vec![0; length as usize];
+        self.file
+            .read_exact_at(&mut bytes, offset)
+            .at("read", &self.path)?;
+        Ok(bytes)
+    }
+
+    pub(crate) fn damaged(&self) -> CopyError {
+        CopyError::damaged(&self.path)
+    }
+}
+
+/// A file that is being written under a temporary name. Its mode follows the umask, because the
+/// gateway that reads it usually runs as another user.
+pub(crate) struct PartialFile {
+    out: BufWriter<File>,
+    path: PathBuf,
+    length: u64,
+}
+
+impl PartialFile {
+    /// Creates the file, in place of one of this kind that an interrupted run has left.
+    pub(crate) fn create(directory: &Path, kind: &str) -> Result<Self, FileError> {
+        let path = directory.join(kind).with_extension(PARTIAL);
+        let file = File::create(&path).at("create", &path)?;
+        Ok(Self {
+            out: BufWriter::new(file),
+            path,
+            length: 0,
+        })
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.length
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
+        self.length += bytes.len() as u64;
+        self.out.write_all(bytes).at("write", &self.path)
+    }
+
+    /// Makes the file durable under its final name.
+    pub(crate) fn seal(mut self, name: &str) -> Result<(), FileError> {
+        self.out.flush().at("write", &self.path)?;
+        self.out.get_ref().sync_all().at("sync", &self.path)?;
+
+        fs::rename(&self.path, self.path.with_file_name(name)).at("rename", &self.path)?;
+        sync_dir(&self.path.with_file_name("."))
+    }
+}
+
+/// Encodes numbers as the files have them: four bytes each, little-endian.
+pub(crate) fn encode_numbers<const N: usize>(numbers: [u32; N]) -> Vec<u8> {
+    numbers.into_iter().flat_map(u32::to_le_bytes).collect()
+}
+
+/// Decodes the first `N` numbers of at least `4 * N` bytes.
+pub(crate) fn decode_numbers<const N: usize>(bytes: &[u8]) -> [u32; N] {
+    let (words, _) = bytes.as_chunks();
+    std::array::from_fn(|place| u32::from_le_bytes(words[place]))
+}

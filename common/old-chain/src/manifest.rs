@@ -1,0 +1,141 @@
+//! The list of the files of a copy. A file that is not in it does not belong to the copy.
+
+use std::path::Path;
+
+use alloy_primitives::{B256, hex};
+use axolotl_files::{At, FileError};
+use serde::{Deserialize, Serialize};
+
+use crate::{CopyError, files::PartialFile};
+
+/// Name of the manifest.
+pub(crate) const MANIFEST: &str = "history.json";
+
+/// Version of the manifest, and of the files that it lists.
+const FORMAT: u32 = 1;
+
+/// Largest manifest. A chain of a billion blocks has one of a few megabytes.
+const MAX_BYTES: u64 = 64 << 20;
+
+/// The blocks that a file is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Span {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    /// Hash of the last block, which distinguishes the files of two chains or of two branches.
+    pub(crate) hash: B256,
+}
+
+impl Span {
+    pub(crate) fn file_name(&self, extension: &str) -> String {
+        let Self { first, last, hash } = self;
+        let branch = hex::encode(&hash[..4]);
+        format!("{first:012}-{last:012}-{branch}.{extension}")
+    }
+
+    /// Returns the value with which the checksums of the file begin.
+    pub(crate) fn checksum_seed(&self) -> u32 {
+        let heights = [self.first, self.last].map(u64::to_le_bytes).concat();
+        crc32c::crc32c_append(crc32c::crc32c(&heights), self.hash.as_slice())
+    }
+}
+
+/// A file of blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SegmentInfo {
+    #[serde(flatten)]
+    pub(crate) span: Span,
+    pub(crate) chunks: u32,
+    pub(crate) bytes: u64,
+}
+
+/// A file of the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IndexInfo {
+    #[serde(flatten)]
+    pub(crate) span: Span,
+    pub(crate) entries: u32,
+}
+
+/// The files of a copy, each list in the order of their heights.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) chain_id: u64,
+    pub(crate) segments: Vec<SegmentInfo>,
+    pub(crate) indexes: Vec<IndexInfo>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Document {
+    format: u32,
+    /// An index that vanished from the list would turn old receipts into `null`.
+    checksum: u32,
+    #[serde(flatten)]
+    manifest: Manifest,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+impl Manifest {
+    pub(crate) fn new(chain_id: u64) -> Self {
+        Self {
+            chain_id,
+            segments: Vec::new(),
+            indexes: Vec::new(),
+        }
+    }
+
+    /// Reads the manifest of a directory, if it has one.
+    pub(crate) fn load(directory: &Path) -> Result<Option<Self>, CopyError> {
+        let path = directory.join(MANIFEST);
+        if !path.try_exists().at("stat", &path)? {
+            return Ok(None);
+        }
+
+        let text = axolotl_userfile::read_up_to(&path, MAX_BYTES).at("read", &path)?;
+        Self::decode(&text, &path).map(Some)
+    }
+
+    /// Decodes the text of the file at `path`.
+    pub(crate) fn decode(text: &str, path: &Path) -> Result<Self, CopyError> {
+        let damaged = |_| CopyError::damaged(path);
+        let Version { format } = serde_json::from_str(text).map_err(damaged)?;
+        if format > FORMAT {
+            let path = path.to_owned();
+            return Err(CopyError::NewerFormat { path, format });
+        }
+
+        let Document {
+            checksum, manifest, ..
+        } = serde_json::from_str(text).map_err(damaged)?;
+        if format != FORMAT || checksum != manifest.checksum() {
+            return Err(CopyError::damaged(path));
+        }
+        Ok(manifest)
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let document = Document {
+            format: FORMAT,
+            checksum: self.checksum(),
+            manifest: self.clone(),
+        };
+        serde_json::to_string_pretty(&document).expect("a manifest has only numbers and hashes")
+    }
+
+    /// Replaces the manifest of a directory.
+    pub(crate) fn save(&self, directory: &Path) -> Result<(), FileError> {
+        let mut file = PartialFile::create(directory, "manifest")?;
+        file.write(self.encode().as_bytes())?;
+        file.seal(MANIFEST)
+    }
+
+    /// Covers the values and not the text, so a tool that changes the line ends does no harm.
+    fn checksum(&self) -> u32 {
+        let values = serde_json::to_vec(self).expect("a manifest has only numbers and hashes");
+        crc32c::crc32c(&values)
+    }
+}

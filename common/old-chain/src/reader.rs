@@ -1,0 +1,248 @@
+//! Looks up blocks, transactions and logs in a copy, and verifies a whole one.
+
+use std::{
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+};
+
+use alloy_primitives::B256;
+use serde_json::{Value, value::RawValue};
+
+use crate::{
+    Body, CopiedBlock, CopyError, LogFilter, ProvenBlock,
+    chunk::Chunk,
+    index::Index,
+    manifest::{Manifest, SegmentInfo},
+    segment::Segment,
+};
+
+/// A copy, as of one manifest. Opening it reads no other file, and each lookup opens what it needs.
+///
+/// Every method fails if a file that it needs is missing or damaged.
+#[derive(Clone, Debug)]
+pub struct ChainCopy {
+    directory: PathBuf,
+    manifest: Manifest,
+}
+
+impl ChainCopy {
+    pub(crate) fn new(directory: PathBuf, manifest: Manifest) -> Self {
+        Self {
+            directory,
+            manifest,
+        }
+    }
+
+    /// Opens the copy in a directory.
+    pub fn open(directory: &Path) -> Result<Self, CopyError> {
+        let manifest = Manifest::load(directory)?;
+        let manifest = manifest.ok_or_else(|| CopyError::NoCopy(directory.to_owned()))?;
+        Ok(Self::new(directory.to_owned(), manifest))
+    }
+
+    /// Returns the ID of the old chain.
+    pub fn chain_id(&self) -> u64 {
+        self.manifest.chain_id
+    }
+
+    /// Returns the heights of the first and the last block, unless there is none.
+    pub fn heights(&self) -> Option<RangeInclusive<u64>> {
+        let segments = &self.manifest.segments;
+        Some(segments.first()?.span.first..=segments.last()?.span.last)
+    }
+
+    /// Returns the size of the files.
+    pub fn bytes(&self) -> u64 {
+        let segments = self.manifest.segments.iter().map(|file| file.bytes);
+        let indexes = self.manifest.indexes.iter().map(|file| file.bytes());
+        segments.chain(indexes).sum()
+    }
+
+    /// Checks that each file is there, and has its length.
+    pub fn check_files(&self) -> Result<(), CopyError> {
+        for info in &self.manifest.segments {
+            Segment::file(&self.directory, info)?;
+        }
+        self.indexes().map(drop)
+    }
+
+    /// Returns the hash of the block at a height.
+    pub fn hash_at(&self, height: u64) -> Result<B256, CopyError> {
+        let span = self.segment_at(height)?.span;
+        if span.last == height {
+            return Ok(span.hash);
+        }
+        Ok(self.block(height)?.hash)
+    }
+
+    /// Returns the block at a height.
+    pub fn block(&self, height: u64) -> Result<CopiedBlock, CopyError> {
+        self.read(height, Chunk::block)
+    }
+
+    /// Returns the transactions and receipts of the block at a height, which is quicker.
+    pub fn body(&self, height: u64) -> Result<Body, CopyError> {
+        self.read(height, Chunk::body)
+    }
+
+    /// Returns the block with a hash, and its height.
+    pub fn find_block(&self, hash: &B256) -> Result<Option<(u64, CopiedBlock)>, CopyError> {
+        for height in self.candidates(hash)? {
+            let block = self.block(height)?;
+            if block.hash == *hash {
+                return Ok(Some((height, block)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the body that has the transaction with a hash, and the transaction's index in it.
+    pub fn find_transaction(&self, hash: &B256) -> Result<Option<(Body, usize)>, CopyError> {
+        for height in self.candidates(hash)? {
+            let body = self.body(height)?;
+            let hashes = body.transaction_hashes();
+            if let Some(index) = hashes.iter().position(|other| other == hash) {
+                return Ok(Some((body, index)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Visits, in their order, the logs at these heights whose filter passes `may_match`. Most of
+    /// them still do not match, so `visit` must look at each.
+    pub fn search_logs<E: From<CopyError>>(
+        &self,
+        heights: RangeInclusive<u64>,
+        may_match: impl Fn(LogFilter<'_>) -> bool,
+        mut visit: impl FnMut(&RawValue) -> Result<(), E>,
+    ) -> Result<(), E> {
+        // A part of the range would pass for the whole.
+        self.segment_at(*heights.start())?;
+        self.segment_at(*heights.end())?;
+
+        let overlaps = |first: u64, last: u64| first <= *heights.end() && *heights.start() <= last;
+        let segments = self.manifest.segments.iter();
+        for info in segments.filter(|info| overlaps(info.span.first, info.span.last)) {
+            let segment = Segment::open(&self.directory, info)?;
+            segment.for_each_filter(|chunk, filter| {
+                let is_in_range = overlaps(*chunk.heights.start(), *chunk.heights.end());
+                if !is_in_range || !filter.has_logs() || !may_match(filter) {
+                    return Ok::<(), E>(());
+                }
+
+                for (height, body) in segment.read(chunk)?.bodies() {
+                    let body = body.ok_or_else(|| segment.damaged())?;
+                    if heights.contains(&height) {
+                        body.logs().try_for_each(&mut visit)?;
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Reads every byte, proves every block again, and checks that a search finds each of its
+    /// hashes and logs. It shows each block to `visit`.
+    ///
+    /// The blocks then are the ancestors of the last one, whose hash the caller must compare with
+    /// one that it trusts.
+    pub fn verify(&self, mut visit: impl FnMut(&ProvenBlock)) -> Result<(), CopyError> {
+        let indexes = self.indexes()?;
+        indexes.iter().try_for_each(Index::check)?;
+
+        let mut tip: Option<(u64, B256)> = None;
+        for info in &self.manifest.segments {
+            let segment = Segment::open(&self.directory, info)?;
+            segment.for_each_filter(|chunk, filter| {
+                for (number, block) in segment.read(chunk)?.blocks() {
+                    let block = prove_again(number, block.ok_or_else(|| segment.damaged())?)?;
+                    let is_child = |parent| parent == (number.wrapping_sub(1), block.parent_hash);
+                    if block.number != number || !tip.is_none_or(is_child) {
+                        return Err(CopyError::Unlinked(number));
+                    }
+
+                    self.check_searches(&block, &indexes, filter)?;
+                    tip = Some((number, block.hash));
+                    visit(&block);
+                }
+                Ok(())
+            })?;
+
+            if tip != Some((info.span.last, info.span.hash)) {
+                return Err(segment.damaged());
+            }
+        }
+        Ok(())
+    }
+
+    fn check_searches(
+        &self,
+        block: &ProvenBlock,
+        indexes: &[Index],
+        filter: LogFilter<'_>,
+    ) -> Result<(), CopyError> {
+        let unindexed = || CopyError::Unindexed(block.number);
+        if !block.log_keys.iter().all(|key| filter.may_contain(key)) {
+            return Err(unindexed());
+        }
+
+        // An earlier file reaches this height only with blocks that were replaced.
+        let infos = &self.manifest.indexes;
+        let place = infos.partition_point(|info| info.span.first <= block.number);
+        let index = indexes[..place].last().ok_or_else(unindexed)?;
+        for hash in block.hashes() {
+            if !index.heights_of(hash)?.contains(&block.number) {
+                return Err(unindexed());
+            }
+        }
+        Ok(())
+    }
+
+    fn segment_at(&self, height: u64) -> Result<&SegmentInfo, CopyError> {
+        let segments = &self.manifest.segments;
+        let place = segments.partition_point(|info| info.span.last < height);
+        let found = segments.get(place).filter(|info| info.span.first <= height);
+        found.ok_or(CopyError::Lacks(height))
+    }
+
+    fn read<T>(&self, height: u64, pick: fn(&Chunk, u64) -> Option<T>) -> Result<T, CopyError> {
+        let segment = Segment::open(&self.directory, self.segment_at(height)?)?;
+        let mut chunks = segment.chunks.iter();
+        let info = chunks.find(|chunk| chunk.heights.contains(&height));
+        let chunk = segment.read(info.ok_or_else(|| segment.damaged())?)?;
+        pick(&chunk, height).ok_or_else(|| segment.damaged())
+    }
+
+    fn indexes(&self) -> Result<Vec<Index>, CopyError> {
+        let infos = self.manifest.indexes.iter();
+        infos
+            .map(|info| Index::open(&self.directory, info))
+            .collect()
+    }
+
+    /// Returns the heights of the blocks that may have a hash.
+    fn candidates(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
+        let mut heights = Vec::new();
+        for info in &self.manifest.indexes {
+            heights.extend(Index::open(&self.directory, info)?.heights_of(hash)?);
+        }
+
+        // After a reorganization, an entry may point beyond the last block.
+        heights.retain(|height| self.segment_at(*height).is_ok());
+        Ok(heights)
+    }
+}
+
+fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, CopyError> {
+    let values = |list: &[Box<RawValue>]| -> Vec<Value> {
+        let parse = |json: &RawValue| serde_json::from_str(json.get()).unwrap_or_default();
+        list.iter().map(|json| parse(json)).collect()
+    };
+
+    let mut whole = block.header;
+    let transactions = values(&block.body.transactions);
+    whole.insert("transactions".to_owned(), transactions.into());
+    ProvenBlock::new(whole, values(&block.body.receipts))
+        .map_err(|fault| CopyError::Unproven { number, fault })
+}

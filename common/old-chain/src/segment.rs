@@ -1,0 +1,261 @@
+//! A file of consecutive blocks.
+//!
+//! ```text
+//! each chunk     a Zstandard frame
+//! trailer head   magic number and length of a skippable frame, which holds all that follows
+//! log filters    one for each chunk
+//! table          for each chunk: blocks, compressed bytes, plain bytes, CRC-32C, bytes of its filter
+//! checksums      CRC-32C of the trailer head and the filters; CRC-32C of the table and the former
+//! ```
+//!
+//! Numbers have four bytes, little-endian. `zstd -dc` prints the lines of such a file.
+
+use std::{mem, ops::RangeInclusive, path::Path};
+
+use alloy_primitives::B256;
+use axolotl_files::{At, FileError};
+use crc32c::{crc32c, crc32c_append};
+use zstd::{bulk::Compressor, zstd_safe::CParameter};
+
+use crate::{
+    CopyError, LogFilter, ProvenBlock,
+    chunk::{Chunk, ChunkBuilder},
+    files::{PartialFile, SealedFile, decode_numbers, encode_numbers},
+    manifest::{SegmentInfo, Span},
+};
+
+/// Extension of the files.
+pub(crate) const EXTENSION: &str = "zst";
+
+/// Most blocks in a file. Each lookup reads the table of its file, so that must stay small.
+const MAX_BLOCKS: u64 = 65_536;
+
+/// Size from which a file takes no further chunk.
+const FULL_BYTES: u64 = 64 << 20;
+
+/// Longest lines of a chunk. The import takes at most 128 MiB for a block, and as much for its
+/// receipts unless it fetches them one by one.
+const MAX_PLAIN_BYTES: u32 = 1 << 30;
+
+const COMPRESSION_LEVEL: i32 = 3;
+
+/// Signatures and hashes in hexadecimal repeat short strings by chance, and such a match costs more
+/// than its digits. Ignoring them makes a file an eighth smaller.
+const MIN_MATCH_BYTES: u32 = 7;
+
+/// First number of a frame that decompressors skip (RFC 8878, section 3.1.2).
+const SKIPPABLE_FRAME: u32 = 0x184D_2A50;
+
+const TRAILER_HEAD_BYTES: usize = 8;
+const TABLE_ROW_BYTES: usize = 20;
+const CHECKSUM_BYTES: usize = 4;
+
+/// The file that is being filled.
+pub(crate) struct SegmentWriter {
+    file: PartialFile,
+    compressor: Compressor<'static>,
+    span: Span,
+    chunk: ChunkBuilder,
+    filters: Vec<u8>,
+    table: Vec<u8>,
+}
+
+impl SegmentWriter {
+    /// Creates a file that begins with the block at this height.
+    pub(crate) fn create(directory: &Path, first: u64) -> Result<Self, FileError> {
+        let mut compressor = Compressor::new(COMPRESSION_LEVEL).at("compress into", directory)?;
+        compressor
+            .set_parameter(CParameter::MinMatch(MIN_MATCH_BYTES))
+            .at("compress into", directory)?;
+
+        Ok(Self {
+            file: PartialFile::create(directory, "blocks")?,
+            compressor,
+            span: Span {
+                first,
+                last: first,
+                hash: B256::ZERO,
+            },
+            chunk: ChunkBuilder::default(),
+            filters: Vec::new(),
+            table: Vec::new(),
+        })
+    }
+
+    pub(crate) fn push(&mut self, block: ProvenBlock) -> Result<(), FileError> {
+        self.span.last = block.number;
+        self.span.hash = block.hash;
+        self.chunk.push(block);
+
+        if self.chunk.is_full() {
+            self.write_chunk()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.span.last - self.span.first + 1 >= MAX_BLOCKS || self.file.length() >= FULL_BYTES
+    }
+
+    fn write_chunk(&mut self) -> Result<(), FileError> {
+        let chunk = mem::take(&mut self.chunk);
+        let plain_bytes = u32::try_from(chunk.lines.len()).unwrap_or(u32::MAX);
+        let frame = if plain_bytes <= MAX_PLAIN_BYTES {
+            self.compressor.compress(&chunk.lines)
+        } else {
+            Err(std::io::ErrorKind::FileTooLarge.into())
+        };
+        let frame = frame.at("compress", Path::new(&self.span.file_name(EXTENSION)))?;
+        let filter = chunk.log_filter();
+
+        self.table.extend(encode_numbers([
+            chunk.blocks,
+            frame.len() as u32,
+            plain_bytes,
+            crc32c(&frame),
+            filter.len() as u32,
+        ]));
+        self.filters.extend(filter);
+        self.file.write(&frame)
+    }
+
+    /// Completes the file, which has at least one block.
+    pub(crate) fn seal(mut self) -> Result<SegmentInfo, FileError> {
+        if self.chunk.blocks > 0 {
+            self.write_chunk()?;
+        }
+        let chunks = (self.table.len() / TABLE_ROW_BYTES) as u32;
+
+        let trailer_bytes = self.filters.len() + self.table.len() + 2 * CHECKSUM_BYTES;
+        let mut filters = encode_numbers([SKIPPABLE_FRAME, trailer_bytes as u32]);
+        filters.extend(&self.filters);
+
+        let mut table = self.table;
+        table.extend(crc32c(&filters).to_le_bytes());
+        table.extend(crc32c_append(self.span.checksum_seed(), &table).to_le_bytes());
+
+        self.file.write(&filters)?;
+        self.file.write(&table)?;
+        let info = SegmentInfo {
+            span: self.span,
+            chunks,
+            bytes: self.file.length(),
+        };
+        self.file.seal(&self.span.file_name(EXTENSION))?;
+        Ok(info)
+    }
+}
+
+/// Where a chunk is.
+pub(crate) struct ChunkInfo {
+    pub(crate) heights: RangeInclusive<u64>,
+    offset: u64,
+    compressed_bytes: u32,
+    plain_bytes: u32,
+    checksum: u32,
+    filter_bytes: u32,
+}
+
+/// An open file, whose table was checked.
+pub(crate) struct Segment {
+    file: SealedFile,
+    pub(crate) chunks: Vec<ChunkInfo>,
+    /// Offset and length of the trailer head with the filters.
+    filters: (u64, u64),
+    filters_checksum: u32,
+}
+
+impl Segment {
+    /// Opens the file, and checks its length.
+    pub(crate) fn file(directory: &Path, info: &SegmentInfo) -> Result<SealedFile, CopyError> {
+        SealedFile::open(directory.join(info.span.file_name(EXTENSION)), info.bytes)
+    }
+
+    pub(crate) fn open(directory: &Path, info: &SegmentInfo) -> Result<Self, CopyError> {
+        let file = Self::file(directory, info)?;
+        let rows_bytes = info.chunks as usize * TABLE_ROW_BYTES;
+        let table_bytes = (rows_bytes + 2 * CHECKSUM_BYTES) as u64;
+        let table = file.read(info.bytes.saturating_sub(table_bytes), table_bytes)?;
+
+        let [filters_checksum, checksum] = decode_numbers(&table[rows_bytes..]);
+        let covered = &table[..rows_bytes + CHECKSUM_BYTES];
+        if crc32c_append(info.span.checksum_seed(), covered) != checksum {
+            return Err(file.damaged());
+        }
+
+        let mut chunks = Vec::new();
+        let mut next_height = info.span.first;
+        let mut offset = 0;
+        let mut all_filter_bytes = TRAILER_HEAD_BYTES as u64;
+        for row in table[..rows_bytes].chunks_exact(TABLE_ROW_BYTES) {
+            let [
+                blocks,
+                compressed_bytes,
+                plain_bytes,
+                checksum,
+                filter_bytes,
+            ] = decode_numbers(row);
+            let end = next_height.saturating_add(blocks.into());
+            chunks.push(ChunkInfo {
+                heights: next_height..=end.saturating_sub(1),
+                offset,
+                compressed_bytes,
+                plain_bytes,
+                checksum,
+                filter_bytes,
+            });
+
+            next_height = end;
+            offset += u64::from(compressed_bytes);
+            all_filter_bytes += u64::from(filter_bytes);
+        }
+        if next_height.checked_sub(1) != Some(info.span.last) {
+            return Err(file.damaged());
+        }
+
+        Ok(Self {
+            file,
+            chunks,
+            filters: (offset, all_filter_bytes),
+            filters_checksum,
+        })
+    }
+
+    pub(crate) fn damaged(&self) -> CopyError {
+        self.file.damaged()
+    }
+
+    pub(crate) fn read(&self, info: &ChunkInfo) -> Result<Chunk, CopyError> {
+        let frame = self.file.read(info.offset, info.compressed_bytes.into())?;
+        if crc32c(&frame) != info.checksum || info.plain_bytes > MAX_PLAIN_BYTES {
+            return Err(self.damaged());
+        }
+
+        let plain = zstd::bulk::decompress(&frame, info.plain_bytes as usize).ok();
+        let lines = plain.and_then(|plain| String::from_utf8(plain).ok());
+        Ok(Chunk {
+            first: *info.heights.start(),
+            lines: lines.ok_or_else(|| self.damaged())?,
+        })
+    }
+
+    /// Visits each chunk with its log filter.
+    pub(crate) fn for_each_filter<E: From<CopyError>>(
+        &self,
+        mut visit: impl FnMut(&ChunkInfo, LogFilter<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (offset, length) = self.filters;
+        let filters = self.file.read(offset, length)?;
+        if crc32c(&filters) != self.filters_checksum {
+            return Err(self.damaged().into());
+        }
+
+        let mut rest = &filters[TRAILER_HEAD_BYTES..];
+        for chunk in &self.chunks {
+            let (filter, later) = rest.split_at(chunk.filter_bytes as usize);
+            visit(chunk, LogFilter(filter))?;
+            rest = later;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,69 @@
+//! A full block of transfers under account rules that use all their gas, beside one without rules:
+//! `cargo bench -p axolotl-ledger --bench account_rules`.
+#![allow(clippy::unwrap_used, reason = "as in tests")]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
+
+use std::time::Instant;
+
+use alloy_primitives::{Address, Bytes};
+use axolotl_common::limits::{DEFAULT_GAS_LIMIT, MIN_TRANSACTION_GAS, SLOWEST_GAS_PER_MS};
+use serde_json::json;
+use support::*;
+
+const RULES: Address = Address::repeat_byte(0x88);
+
+/// Executions of each block, of which the median counts.
+const RUNS: usize = 5;
+
+/// What a rule repeats while it has more than 8,192 gas.
+const LOOP_BODIES: [(&str, &str); 3] = [
+    ("jumps", ""),
+    ("cold slots", "5a5450"),
+    (
+        "curve multiplications",
+        "60015f5260026020525f196040525f5f60605f60075afa50",
+    ),
+];
+
+fn main() {
+    println!("| Rule | transfers | ms |\n|---|---|---|");
+    measure("none", None);
+    for (name, body) in LOOP_BODIES {
+        measure(
+            name,
+            Some(format!("0x5b{body}6120005a115f5760015f5260205ff3")),
+        );
+    }
+    println!(
+        "| time that a block is allowed | | {} |",
+        DEFAULT_GAS_LIMIT / SLOWEST_GAS_PER_MS
+    );
+}
+
+fn measure(name: &str, code: Option<String>) {
+    let mut document = genesis(&[]);
+    document["gasLimit"] = json!(DEFAULT_GAS_LIMIT.to_string());
+    if let Some(code) = code {
+        document["alloc"][RULES.to_string()] = json!({ "balance": "0x0", "code": code });
+        document["axolotl"]["accountRules"] = json!(RULES);
+        document["axolotl"]["oldestRelease"] = json!("0.7");
+    }
+    let mut chain = TestChain::of(document);
+
+    let to = Address::repeat_byte(1).into();
+    let offered = (0..DEFAULT_GAS_LIMIT / MIN_TRANSACTION_GAS)
+        .map(|number| chain.tx(number % USERS, to, 1, Bytes::new(), MIN_TRANSACTION_GAS))
+        .collect();
+    let block = chain.build(&mut Queue::new(offered)).block;
+
+    let mut times = [(); RUNS].map(|()| {
+        let started_at = Instant::now();
+        chain.execute(block.clone()).unwrap();
+        started_at.elapsed()
+    });
+    times.sort();
+    let ms = times[RUNS / 2].as_secs_f64() * 1e3;
+    println!("| {name} | {} | {ms:.1} |", block.transactions.len());
+}
