@@ -4,6 +4,7 @@
 # checks them first: if the start fails, read its log. Run `up -d` again after editing a file, such as to revoke a token.
 #
 # BIND_ADDR and RPC_PORT say where JSON-RPC is published. HTTP_PORT, with /readyz and /metrics, stays on 127.0.0.1.
+# If HISTORY_URL is a directory, set AXOLOTL_HISTORY_DIR to the same path.
 
 # The list of settings, and the mounts of their files, are generated: see axolotl/src/settings/tests/lists.rs.
 x-follower-settings: &follower-settings
@@ -104,7 +105,10 @@ services:
     environment:
       <<: [*required-settings, *follower-settings]
       AXOLOTL_IN_COMPOSE: "true"
-    volumes: ["follower-data:/data", "follower-settings:/etc/axolotl:ro"]
+    volumes:
+      - follower-data:/data
+      - follower-settings:/etc/axolotl:ro
+      - {type: bind, source: "${AXOLOTL_HISTORY_DIR:-/dev/null}", target: "${AXOLOTL_HISTORY_DIR:-/history}", read_only: true}
     ports:
       - "${BIND_ADDR:-127.0.0.1}:${RPC_PORT:-8545}:8545"
       - "127.0.0.1:${HTTP_PORT:-8080}:8080"

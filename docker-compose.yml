@@ -6,6 +6,7 @@
 # `settings` checks them first: if the start fails, read `docker compose logs settings`.
 #
 # If BACKUP_URL is a directory, create it and set AXOLOTL_BACKUP_DIR to the same path: Compose cannot tell it from an s3:// URL.
+# Likewise, if HISTORY_URL is a directory, set AXOLOTL_HISTORY_DIR to the same path.
 #
 # `docker compose down` does not know the replacements that the registry started. `axolotl down --docker` stops them too.
 
@@ -329,7 +330,10 @@ services:
       REGISTRY_URL: http://${AXOLOTL_PREFIX:-}registry:9090
       BIND_ADDR: 0.0.0.0
       GATEWAY_DATA_DIR: /data
-    volumes: ["gateway-data:/data", "gateway-settings:/etc/axolotl:ro"]
+    volumes:
+      - gateway-data:/data
+      - gateway-settings:/etc/axolotl:ro
+      - {type: bind, source: "${AXOLOTL_HISTORY_DIR:-/dev/null}", target: "${AXOLOTL_HISTORY_DIR:-/history}", read_only: true}
     ports: ["127.0.0.1:${GATEWAY_PORT:-8545}:8545"]
     healthcheck:
       <<: *healthcheck

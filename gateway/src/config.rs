@@ -9,6 +9,7 @@ use std::{
 };
 
 use axolotl_common::tokens::ca_hash_in;
+use axolotl_old_chain::ChainCopy;
 use axolotl_service::{
     http_client::Trust,
     http_url,
@@ -75,9 +76,10 @@ pub struct GatewayArgs {
     )]
     #[arg(add = Unused::WIRING)]
     pub nodes: Vec<String>,
-    /// JSON-RPC URL of a frozen node of the chain that this one continues; it serves the blocks before the genesis.
+    /// Where the blocks before the genesis are: the directory of `axolotl genesis import --history`, or the JSON-RPC URL of a
+    /// gateway that has it, or of a frozen node of the old chain.
     #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret)]
-    #[arg(value_parser = value::expecting("one URL, http://host:port or https://host/path", HistoryUrl::parse))]
+    #[arg(value_parser = value::expecting(HistoryUrl::EXPECTED, HistoryUrl::parse))]
     pub history_url: Option<HistoryUrl>,
     /// HTTP proxy for calls to HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
     #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = Secret)]
@@ -215,14 +217,46 @@ pub enum DevAccounts {
     Never,
 }
 
-/// The old node's URL. It is never shown: its user, path or query may be a credential.
+/// Where the old chain's blocks are. It is never shown: the user, path or query of a URL may be a
+/// credential.
 #[derive(Clone)]
-pub struct HistoryUrl(pub(crate) Url);
+pub enum HistoryUrl {
+    /// A node of the old chain, or a gateway that serves its blocks.
+    Node(Url),
+    /// A copy of its blocks and receipts.
+    Directory(PathBuf),
+}
 
 impl HistoryUrl {
-    /// Reads one HTTP or HTTPS URL.
+    /// What [`Self::parse`] reads.
+    pub const EXPECTED: &str =
+        "one URL, http://host:port or https://host/path, or the absolute path of a directory";
+
+    /// Reads one HTTP or HTTPS URL, or a directory as a path or a `file:` URL. A relative path is
+    /// refused, because a supervisor starts the process in another directory than its user's.
     pub fn parse(text: &str) -> Option<Self> {
-        http_url::parse(text).map(Self)
+        let text = text.trim();
+        if text.starts_with('/') {
+            return Some(Self::Directory(text.into()));
+        }
+        if text.starts_with("file:///") {
+            return Url::parse(text)
+                .ok()?
+                .to_file_path()
+                .ok()
+                .map(Self::Directory);
+        }
+        http_url::parse(text).map(Self::Node)
+    }
+
+    /// Returns why a directory has no copy that can be served. That stops no process, since the
+    /// new chain's clients must not depend on it.
+    pub fn warning(&self) -> Option<String> {
+        let Self::Directory(directory) = self else {
+            return None;
+        };
+        let error = ChainCopy::open(directory).err()?;
+        Some(format!("HISTORY_URL: {error}"))
     }
 }
 
@@ -296,11 +330,12 @@ impl Service for GatewayArgs {
     type Config = Config;
 
     fn warnings(config: &Config) -> Vec<String> {
-        config
-            .republishing()
-            .iter()
-            .map(ToString::to_string)
-            .collect()
+        let republishing = config.republishing().map(|warning| warning.to_string());
+        let history = config
+            .history
+            .as_ref()
+            .and_then(|history| history.url.warning());
+        republishing.into_iter().chain(history).collect()
     }
 
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {

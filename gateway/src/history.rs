@@ -1,8 +1,10 @@
-//! Serves the blocks below the origin from a frozen node of the old chain (`HISTORY_URL`).
+//! Serves the blocks below the origin from a frozen node of the old chain, or from a copy of its
+//! blocks and receipts (`HISTORY_URL`).
 //!
 //! ```text
 //! plan       decides which chain a call is about; pure
 //! old_node   requests to the old node, and the check of its last block
+//! old_copy   answers those requests from a directory instead
 //! lookup     finds out whether a hash belongs to this chain
 //! ranges     joins logs and traces across the origin
 //! answer     reads and writes answers within the limits
@@ -20,6 +22,7 @@ pub(crate) mod answer;
 mod index;
 mod lookup;
 pub(crate) mod monitor;
+mod old_copy;
 mod old_node;
 pub(crate) mod plan;
 mod ranges;
@@ -40,12 +43,13 @@ use tokio::sync::Notify;
 pub use self::old_node::{OldEndpoint, OldEndpoints};
 use self::{
     answer::{Limits, RawResult},
-    old_node::{OldNode, Session},
+    old_copy::OldCopy,
+    old_node::{OldNode, Session, Sources},
     plan::{Key, Plan},
 };
 use crate::{
     call::Call,
-    config::HistoryConfig,
+    config::{HistoryConfig, HistoryUrl},
     relay::{NODE_WAIT, Relay, Route},
     reply::{Refused, Reply},
     warnings::HistoryFault,
@@ -80,10 +84,15 @@ impl History {
         connections: Arc<Connections>,
     ) -> reqwest::Result<Self> {
         let limits = Limits::new(config.max_answer_bytes, config.max_logs, connections);
-        let endpoint = OldEndpoint::named(config, trust)?;
-        let endpoints = Arc::new(move || vec![endpoint.clone()]);
+        let sources = match &config.url {
+            HistoryUrl::Directory(directory) => Sources::Copy(OldCopy::new(directory.clone())),
+            HistoryUrl::Node(url) => {
+                let endpoint = OldEndpoint::named(url, &config.outbound, trust)?;
+                Sources::Servers(Arc::new(move || vec![endpoint.clone()]))
+            }
+        };
         Ok(Self {
-            old: OldNode::new(endpoints, limits.clone(), Duration::ZERO),
+            old: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
             failed: Notify::new(),
             is_of_upstreams: false,
@@ -99,7 +108,11 @@ impl History {
     ) -> Self {
         let limits = Limits::new(max_answer_bytes, max_logs, connections);
         Self {
-            old: OldNode::new(upstreams, limits.clone(), UPSTREAM_CHECK_TTL),
+            old: OldNode::new(
+                Sources::Servers(upstreams),
+                limits.clone(),
+                UPSTREAM_CHECK_TTL,
+            ),
             limits,
             failed: Notify::new(),
             is_of_upstreams: true,

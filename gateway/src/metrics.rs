@@ -150,7 +150,7 @@ impl Series {
         catalog.gauge(
             "axolotl_gateway_history_up",
             &[],
-            "1 if HISTORY_URL is set and its node has the block that this chain continues",
+            "1 if HISTORY_URL is set and its node or copy has the block that this chain continues",
             self.history_up.clone(),
         );
     }

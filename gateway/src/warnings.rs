@@ -56,7 +56,7 @@ pub(crate) enum Warning {
     #[error("the TLS certificate expired at {}, so clients refuse it; renew TLS_CERT_FILE (no restart needed)", format_rfc3339_seconds(*.0))]
     CertificateExpired(SystemTime),
     #[error(
-        "the old chain's node {0}; calls for old blocks may fail. Check that node and HISTORY_URL"
+        "the source of old history {0}; calls for old blocks may fail. Check it, and HISTORY_URL"
     )]
     History(HistoryFault),
     #[error(
@@ -128,11 +128,13 @@ impl Warning {
     }
 }
 
-/// Why the old chain's node cannot be used.
+/// Why the old chain's node, or its copy, cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HistoryFault {
     #[error("cannot be reached: {cause}")]
     Unreachable { cause: String },
+    #[error("cannot be read: {cause}")]
+    Copy { cause: String },
     #[error("does not answer in time")]
     Timeout,
     #[error("is busy with other calls")]
@@ -188,7 +190,7 @@ impl From<reqwest::Error> for HistoryFault {
 impl From<HistoryFault> for Refused {
     fn from(fault: HistoryFault) -> Self {
         let message = format!(
-            "old history is unavailable: the old chain's node {fault}; try again, and check HISTORY_URL if this persists"
+            "old history is unavailable: its source {fault}; try again, and check HISTORY_URL if this persists"
         );
         let mut refused = Self::from(RpcError::server(message).because(HISTORY_UNAVAILABLE));
         // Clients back off by this code.

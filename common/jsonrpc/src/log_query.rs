@@ -168,10 +168,14 @@ impl LogQuery {
 
     /// Whether a block with this bloom filter may hold a match.
     pub fn may_match(&self, bloom: &Bloom) -> bool {
-        let is_set = |hash: &B256| bloom.contains_input(BloomInput::Hash(*hash));
+        self.may_match_keys(|hash| bloom.contains_input(BloomInput::Hash(*hash)))
+    }
+
+    /// As [`Self::may_match`] for another filter. `is_set` gets the hash of an address or topic.
+    pub fn may_match_keys(&self, is_set: impl Fn(&B256) -> bool) -> bool {
         self.hashes
             .iter()
-            .all(|list| list.is_empty() || list.iter().any(is_set))
+            .all(|list| list.is_empty() || list.iter().any(&is_set))
     }
 
     /// Whether a log matches. As in geth, even a wildcard needs a topic at its position.

@@ -12,9 +12,11 @@ pub const ALREADY_KNOWN: &str = "already_known";
 pub const FULL: &str = "full";
 /// The node cannot write its journal. It may have gossiped the transaction nonetheless.
 pub const JOURNAL: &str = "journal";
+/// The account rules have refused too many transactions of the sender, or of its client, just now.
+pub const TOO_MANY_REFUSALS: &str = "too_many_refusals";
 /// The transaction does not execute in time on this node.
 pub const SET_ASIDE: &str = "set_aside";
-/// The gateway cannot get blocks below the origin from the old chain's node.
+/// The gateway cannot get blocks below the origin from the old chain's node or its copy.
 pub const HISTORY_UNAVAILABLE: &str = "history_unavailable";
 /// The node does not serve followers.
 pub const FOLLOWERS_NOT_SERVED: &str = "followers_not_served";

@@ -109,6 +109,9 @@ gateway:
   replicas: 2
   # How long a deleted pod goes on serving. Raise it to the time that your load balancer takes to drop a target.
   stopDelaySeconds: 5
+  # A claim with the copy of an old chain (docs/migration.md), which is mounted read-only at /history. Set
+  # settings.gateway.history_url to that path.
+  historyClaim: ""
   service:
     type: ClusterIP
     annotations: {}

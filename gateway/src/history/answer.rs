@@ -96,6 +96,11 @@ impl RawResult {
         })
     }
 
+    /// Takes JSON that the gateway has written itself.
+    pub(super) fn of_json(json: Bytes) -> Self {
+        Self(json)
+    }
+
     pub(crate) fn is_null(&self) -> bool {
         self.0 == "null"
     }

@@ -121,6 +121,7 @@ impl FreezeScan {
         // In a rehearsal, which has another chain ID, the old chain stays in use.
         if head <= old.last
             || old.ask::<U64>("eth_chainId", &json!([])).await? != U64::from(chain_id)
+            || old.serves_this_chain().await?
         {
             *self = Self::default();
             return Ok(());

@@ -13,12 +13,12 @@ use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
 use axolotl_service::{
     http_client::{self, Trust},
-    outbound::Route,
+    outbound::{Outbound, Route},
     url_secrets::Secrets,
 };
 use parking_lot::Mutex;
 use reqwest::{
-    StatusCode,
+    StatusCode, Url,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
     redirect::Policy,
 };
@@ -31,12 +31,12 @@ use tokio::{
 
 use super::{
     answer::{Limits, MAX_ERROR_BYTES, RawResult},
+    old_copy::OldCopy,
     plan::Key,
 };
 use crate::{
     call::request,
     client::IDLE_TIMEOUT,
-    config::HistoryConfig,
     relay::Relay,
     reply::{Refused, Reply},
     warnings::HistoryFault,
@@ -45,7 +45,7 @@ use crate::{
 /// Calls of clients at one time. Besu accepts 80 connections by default, and there may be several gateways.
 const MAX_CALLS: usize = 24;
 /// Time for a client's call, and for the wait before it: what a node gives a request.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a lookup of one block or transaction.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -81,12 +81,30 @@ pub struct OldEndpoint {
 /// Returns the servers that may have the old chain's blocks now, the preferred one first.
 pub type OldEndpoints = Arc<dyn Fn() -> Vec<OldEndpoint> + Send + Sync>;
 
-/// The node at `HISTORY_URL`, or the upstreams of a follower.
+/// Where the old chain's blocks may be.
+pub(super) enum Sources {
+    Servers(OldEndpoints),
+    Copy(Arc<OldCopy>),
+}
+
+/// The one of the [`Sources`] that a session asks.
+enum Source<'a> {
+    Server(OldEndpoint),
+    Copy(&'a Arc<OldCopy>),
+}
+
+/// This chain's genesis block.
+#[derive(Clone, Copy)]
+struct Genesis {
+    hash: Option<B256>,
+    parent: BlockId,
+}
+
+/// The node or the copy at `HISTORY_URL`, or the upstreams of a follower.
 pub(super) struct OldNode {
-    endpoints: OldEndpoints,
+    sources: Sources,
     limits: Limits,
-    /// The parent of this chain's genesis block.
-    last: OnceCell<BlockId>,
+    genesis: OnceCell<Genesis>,
     /// The URL of the server that last showed that block, and when.
     last_check: Mutex<Option<(String, Instant)>>,
     /// How long that server is not checked again.
@@ -98,35 +116,34 @@ pub(super) struct OldNode {
 
 impl OldEndpoint {
     /// Returns the node at `HISTORY_URL`.
-    pub(super) fn named(config: &HistoryConfig, trust: Trust) -> reqwest::Result<Self> {
+    pub(super) fn named(url: &Url, outbound: &Outbound, trust: Trust) -> reqwest::Result<Self> {
         // `CA_FILE` usually holds only this chain's CA, which has not signed the old node's certificate.
         let trust = match trust {
             Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
             fixed => fixed.with_system(),
         };
-        let http = config
-            .outbound
+        let http = outbound
             .apply(http_client::trusting(trust))?
             .redirect(Policy::none())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()?;
-        let route = config.outbound.route(&config.url.0);
+        let route = outbound.route(url);
         Ok(Self {
             http,
             secrets: route.secrets(),
             route: Arc::new(route),
-            url: config.url.0.to_string(),
+            url: url.to_string(),
             authorization: None,
         })
     }
 }
 
 impl OldNode {
-    pub(super) fn new(endpoints: OldEndpoints, limits: Limits, check_ttl: Duration) -> Self {
+    pub(super) fn new(sources: Sources, limits: Limits, check_ttl: Duration) -> Self {
         Self {
-            endpoints,
+            sources,
             limits,
-            last: OnceCell::new(),
+            genesis: OnceCell::new(),
             last_check: Mutex::default(),
             check_ttl,
             calls: Semaphore::new(MAX_CALLS),
@@ -147,6 +164,11 @@ impl OldNode {
 
     /// Checks the node for the monitor, which does not queue behind clients.
     pub(super) async fn probe(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
+        if let Sources::Copy(copy) = &self.sources {
+            let inspected = timeout(CALL_TIMEOUT, copy.inspect()).await;
+            inspected.map_err(|_| HistoryFault::Timeout)??;
+        }
+
         let checked = self.check(relay, None).await;
         self.is_hung
             .store(matches!(checked, Err(HistoryFault::Timeout)), Relaxed);
@@ -158,22 +180,23 @@ impl OldNode {
         relay: &Relay,
         permit: Option<SemaphorePermit<'a>>,
     ) -> Result<Session<'a>, HistoryFault> {
-        let read = || async {
-            parent_of_genesis(relay)
-                .await
-                .ok_or(HistoryFault::Unchecked)
+        let read = || async { read_genesis(relay).await.ok_or(HistoryFault::Unchecked) };
+        let genesis = *self.genesis.get_or_try_init(read).await?;
+        let sources = match &self.sources {
+            Sources::Servers(endpoints) => endpoints().into_iter().map(Source::Server).collect(),
+            Sources::Copy(copy) => vec![Source::Copy(copy)],
         };
-        let last = *self.last.get_or_try_init(read).await?;
 
         let mut first_fault = None;
-        for endpoint in (self.endpoints)() {
+        for source in sources {
             let session = Session {
                 node: self,
-                endpoint,
-                last: last.number.to(),
+                source,
+                genesis,
+                last: genesis.parent.number.to(),
                 _permit: None,
             };
-            match session.check_last_block(last.hash).await {
+            match session.check_last_block().await {
                 Ok(()) => {
                     return Ok(Session {
                         _permit: permit,
@@ -236,54 +259,92 @@ impl OldNode {
     }
 }
 
-async fn parent_of_genesis(relay: &Relay) -> Option<BlockId> {
+async fn read_genesis(relay: &Relay) -> Option<Genesis> {
     let origin = relay.client.origin()?.height().0;
     let genesis = relay
         .ask("eth_getHeaderByNumber", &json!([U64::from(origin)]))
         .await
         .ok()?;
-    Some(BlockId {
-        number: U64::from(origin.checked_sub(1)?),
-        hash: genesis["parentHash"].as_str()?.parse().ok()?,
+    let hash_in = |field: &str| genesis[field].as_str()?.parse().ok();
+    Some(Genesis {
+        hash: hash_in("hash"),
+        parent: BlockId {
+            number: U64::from(origin.checked_sub(1)?),
+            hash: hash_in("parentHash")?,
+        },
     })
 }
 
 /// The old node, which has just shown the block that this chain continues.
 pub(super) struct Session<'a> {
     node: &'a OldNode,
-    /// The server that has shown the block. No other one is asked in this session.
-    endpoint: OldEndpoint,
+    /// The source that has shown the block. No other one is asked in this session.
+    source: Source<'a>,
+    genesis: Genesis,
     /// Height of that block.
     pub(super) last: u64,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl Session<'_> {
-    /// Checks that the server's block at the last height is the one that this chain continues.
-    async fn check_last_block(&self, expected: B256) -> Result<(), HistoryFault> {
+    /// Checks that the source's block at the last height is the one that this chain continues.
+    async fn check_last_block(&self) -> Result<(), HistoryFault> {
+        let endpoint = match &self.source {
+            Source::Server(endpoint) => endpoint,
+            Source::Copy(copy) => {
+                let found = timeout(LOOKUP_TIMEOUT, copy.hash_at(self.last)).await;
+                return self.check_last_hash(found.map_err(|_| HistoryFault::Timeout)??);
+            }
+        };
         let is_recent = |(url, at): &(String, Instant)| {
-            *url == self.endpoint.url && at.elapsed() < self.node.check_ttl
+            *url == endpoint.url && at.elapsed() < self.node.check_ttl
         };
         if self.node.last_check.lock().as_ref().is_some_and(is_recent) {
             return Ok(());
         }
 
-        let height = self.last;
-        let block: Option<BlockId> = self
-            .ask("eth_getBlockByNumber", &json!([U64::from(height), false]))
-            .await?;
-
-        let found = block.ok_or(HistoryFault::Lacks(height))?.hash;
-        if found != expected {
-            return Err(HistoryFault::OtherChain {
-                height,
-                found,
-                expected,
-            });
-        }
-
-        *self.node.last_check.lock() = Some((self.endpoint.url.clone(), Instant::now()));
+        let found = self.hash_at(self.last).await?;
+        self.check_last_hash(found.ok_or(HistoryFault::Lacks(self.last))?)?;
+        *self.node.last_check.lock() = Some((endpoint.url.clone(), Instant::now()));
         Ok(())
+    }
+
+    fn check_last_hash(&self, found: B256) -> Result<(), HistoryFault> {
+        let expected = self.genesis.parent.hash;
+        if found == expected {
+            return Ok(());
+        }
+        Err(HistoryFault::OtherChain {
+            height: self.last,
+            found,
+            expected,
+        })
+    }
+
+    async fn hash_at(&self, height: u64) -> Result<Option<B256>, HistoryFault> {
+        let params = json!([U64::from(height), false]);
+        let block: Option<BlockId> = self.ask("eth_getBlockByNumber", &params).await?;
+        Ok(block.map(|block| block.hash))
+    }
+
+    /// Returns whether the source is a gateway or follower of this chain. Its blocks after the last
+    /// old one are then ours, and no sign that the old chain still runs.
+    pub(super) async fn serves_this_chain(&self) -> Result<bool, HistoryFault> {
+        let Some(own) = self.genesis.hash else {
+            return Ok(false);
+        };
+        Ok(self.hash_at(self.last + 1).await? == Some(own))
+    }
+
+    async fn send(
+        &self,
+        method: &str,
+        params: &Value,
+    ) -> Result<Result<RawResult, Refused>, HistoryFault> {
+        match &self.source {
+            Source::Server(endpoint) => self.node.post(endpoint, method, params).await,
+            Source::Copy(copy) => copy.call(method, params, &self.node.limits).await,
+        }
     }
 
     /// Makes a client's call. The inner error is about the call, such as a revert or an answer that is too large.
@@ -292,7 +353,7 @@ impl Session<'_> {
         method: &str,
         params: &Value,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
-        let answer = timeout(CALL_TIMEOUT, self.node.post(&self.endpoint, method, params)).await;
+        let answer = timeout(CALL_TIMEOUT, self.send(method, params)).await;
         answer.map_err(|_| HistoryFault::Timeout)?
     }
 
@@ -302,17 +363,16 @@ impl Session<'_> {
         method: &'static str,
         params: &Value,
     ) -> Result<T, HistoryFault> {
-        let answer = timeout(
-            LOOKUP_TIMEOUT,
-            self.node.post(&self.endpoint, method, params),
-        )
-        .await;
+        let answer = timeout(LOOKUP_TIMEOUT, self.send(method, params)).await;
         match answer.map_err(|_| HistoryFault::Timeout)?? {
             Ok(result) => result.decode().ok_or(HistoryFault::Unreadable),
             Err(Refused { code, message, .. }) => Err(HistoryFault::Refuses {
                 method,
                 code,
-                message: self.endpoint.secrets.quote(message.as_bytes()),
+                message: match &self.source {
+                    Source::Server(endpoint) => endpoint.secrets.quote(message.as_bytes()),
+                    Source::Copy(_) => message,
+                },
             }),
         }
     }

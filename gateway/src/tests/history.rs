@@ -1,5 +1,6 @@
 //! A chain that continues another one, whose node fails in every way.
 
+mod copy;
 mod support;
 
 use self::support::{HEAD, LAST, NEW, OLD, Server, hash, hex, moved, moved_from};

@@ -35,10 +35,10 @@ pub(super) struct FollowArgs {
     /// CA bundle (PEM) for HTTPS connections to the upstreams, beside the system's CAs. Reloaded without a restart.
     #[arg(long, env = "FOLLOW_CA_FILE", add = Input::Reloaded, add = Security, add = Managed::PerNode)]
     follow_ca_file: Option<PathBuf>,
-    /// On a follower, the JSON-RPC URL of a frozen node of the chain that this one continues; if unset, the upstreams are
-    /// asked for the blocks before the genesis. Other nodes ignore it.
+    /// On a follower, where the blocks before the genesis are: the directory of `axolotl genesis import --history`, or the
+    /// JSON-RPC URL of a frozen node of the old chain. If unset, the upstreams are asked. Other nodes ignore it.
     #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret, add = Managed::OnRequest)]
-    #[arg(value_parser = value::expecting("one URL, http://host:port or https://host/path", HistoryUrl::parse))]
+    #[arg(value_parser = value::expecting(HistoryUrl::EXPECTED, HistoryUrl::parse))]
     history_url: Option<HistoryUrl>,
     /// On a follower, how long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has
     /// expired. With `0s`, receipts are neither held back nor waited for. Other nodes ignore it.

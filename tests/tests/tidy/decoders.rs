@@ -26,6 +26,14 @@ const CALLS: [&str; 10] = [
 /// Files that need no entry in the list, each with the reason.
 const EXCEPT: &[(&str, &str)] = &[
     (
+        "common/old-chain/src/reader.rs",
+        "lines that `old-chain-copy` has read, on their way to `old-chain-answers`",
+    ),
+    (
+        "gateway/src/history/old_copy/methods.rs",
+        "a log that `old-chain-answers` has proven, behind a checksum",
+    ),
+    (
         "node/engine/src/engine/disk.rs",
         "the node's own record of a few numbers, behind a checksum",
     ),

@@ -58,8 +58,14 @@ spec:
           {{- include "axolotl.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if .Values.gateway.historyClaim }}
+            - {name: history, mountPath: /history, readOnly: true}
+            {{- end }}
             {{- include "axolotl.settingsMounts" . | nindent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
+        {{- with .Values.gateway.historyClaim }}
+        - {name: history, persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}}
+        {{- end }}
         {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
 {{- end }}

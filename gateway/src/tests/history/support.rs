@@ -93,7 +93,9 @@ impl Ledger {
             }),
             "eth_chainId" => hex(self.chain_id),
             "eth_blockNumber" => hex(HEAD),
-            "eth_getHeaderByNumber" => json!({ "parentHash": hash(OLD, LAST) }),
+            "eth_getHeaderByNumber" => {
+                json!({ "hash": hash(NEW, LAST + 1), "parentHash": hash(OLD, LAST) })
+            }
             "eth_getBlockTransactionCountByNumber" => {
                 json!(found.map(|height| hex(u64::from(height != LAST + 1))))
             }

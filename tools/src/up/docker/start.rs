@@ -183,6 +183,16 @@ fn mount_backup(variables: &mut BTreeMap<String, String>) -> anyhow::Result<()> 
     Ok(())
 }
 
+/// Has Compose mount the directory of `HISTORY_URL`, if it names one, at the same path.
+fn mount_history(variables: &mut BTreeMap<String, String>) {
+    let url = variables.get("HISTORY_URL").map(|url| url.trim());
+    let path = url.map(|url| url.strip_prefix("file://").unwrap_or(url));
+    let directory = path
+        .filter(|path| path.starts_with('/'))
+        .unwrap_or_default();
+    variables.insert("AXOLOTL_HISTORY_DIR".to_owned(), directory.to_owned());
+}
+
 /// Returns the value that a role of the running chain has, if it is the planned one. `wanted` and `running` are variables of the
 /// Compose file.
 fn running_value(
@@ -250,6 +260,7 @@ fn prepare(
     )?;
     variables.insert("DOCKER_SOCKET".to_owned(), socket);
     mount_backup(variables)?;
+    mount_history(variables);
     let named = ["DOCKER_IMAGE", "REGISTRY_IMAGE"].map(|setting| variables.get(setting));
     if named.contains(&None) {
         args.note("Building the images …");

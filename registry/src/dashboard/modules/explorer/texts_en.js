@@ -12,7 +12,7 @@ export const texts = {
   no_address_index: "No available node indexes transactions by address. Start an observer, or set ADDRESS_INDEX=true on the nodes. Token transfers do not need the index.",
   state_not_held: "Calls need the state of this block, which no node has: it is older than STATE_HISTORY, or every node joined later by state sync. An archive observer keeps all state.",
   block_not_held: "No available node holds these blocks: they were pruned, are still being backfilled, or belong to the old chain. ({why})",
-  history_unavailable: "The old chain's node, which the gateway's HISTORY_URL names, is unavailable. ({why})",
+  history_unavailable: "The old chain's node or copy, which the gateway's HISTORY_URL names, is unavailable. ({why})",
   no_old_trace: "The old chain's node cannot trace this transaction. It needs debug_traceTransaction with callTracer, and the block's state. ({why})",
   method_not_allowed: "Your token or GATEWAY_METHODS does not allow a method that this page needs. ({why})",
 

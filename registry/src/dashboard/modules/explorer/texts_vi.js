@@ -12,7 +12,7 @@ export const texts = {
   no_address_index: "Không có nút nào lập chỉ mục giao dịch theo địa chỉ. Hãy chạy một nút quan sát, hoặc đặt ADDRESS_INDEX=true cho các nút. Danh sách chuyển token không cần chỉ mục này.",
   state_not_held: "Các lời gọi cần trạng thái của khối này, nhưng không nút nào có: nó cũ hơn STATE_HISTORY, hoặc mọi nút đều tham gia sau bằng đồng bộ trạng thái. Một observer lưu trữ giữ toàn bộ trạng thái.",
   block_not_held: "Không có nút nào giữ các khối này: chúng đã bị xóa bớt, vẫn đang được tải về, hoặc thuộc chuỗi cũ. ({why})",
-  history_unavailable: "Nút của chuỗi cũ, được chỉ định trong HISTORY_URL của gateway, hiện không khả dụng. ({why})",
+  history_unavailable: "Nút hoặc bản sao của chuỗi cũ, được chỉ định trong HISTORY_URL của gateway, hiện không khả dụng. ({why})",
   no_old_trace: "Nút của chuỗi cũ không truy vết được giao dịch này. Nút cần có debug_traceTransaction với callTracer, và trạng thái của khối. ({why})",
   method_not_allowed: "Token của bạn hoặc GATEWAY_METHODS không cho phép một phương thức mà trang này cần. ({why})",
 

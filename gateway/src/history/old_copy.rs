@@ -1,0 +1,149 @@
+//! The copy of the old chain in the directory that `HISTORY_URL` names. It takes the place of the
+//! old node, and answers the same calls.
+
+mod methods;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Instant,
+};
+
+use alloy_primitives::B256;
+use axolotl_jsonrpc::{answers::AnswerBuffer, deadline::CallDeadline, source::EventError};
+use axolotl_old_chain::{ChainCopy, CopyError};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::task::spawn_blocking;
+
+use self::methods::Failure;
+use super::{
+    answer::{Limits, RawResult},
+    old_node::CALL_TIMEOUT,
+};
+use crate::{
+    reply::{Refused, Reply},
+    warnings::HistoryFault,
+};
+
+/// A directory with a copy. It may be missing or incomplete at first, and be repaired later.
+pub(super) struct OldCopy {
+    directory: PathBuf,
+    /// The copy as of the last check, if that could open it.
+    opened: Mutex<Option<Arc<ChainCopy>>>,
+    /// The files in which calls have met damage, each with its version at that time.
+    damaged: Mutex<Vec<(PathBuf, FileVersion)>>,
+}
+
+/// The inode of a file and the time of its last change, of which any repair alters one.
+type FileVersion = Option<(u64, i64, i64)>;
+
+fn version_of(path: &Path) -> FileVersion {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
+}
+
+impl OldCopy {
+    pub(super) fn new(directory: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            directory,
+            opened: Mutex::default(),
+            damaged: Mutex::default(),
+        })
+    }
+
+    /// Reads the manifest again, which an import may have replaced. Fails if a file is missing, or
+    /// has not changed since a call met damage in it. It reads no blocks, so other damage stays
+    /// unknown until a client or `axolotl genesis verify` finds it.
+    pub(super) async fn inspect(self: &Arc<Self>) -> Result<(), HistoryFault> {
+        self.blocking(|this| {
+            this.opened.lock().take();
+            this.open()?.check_files()?;
+
+            let mut damaged = this.damaged.lock();
+            damaged.retain(|(path, version)| version.is_some() && *version == version_of(path));
+            match damaged.first() {
+                Some((path, _)) => Err(CopyError::Damaged(path.clone())),
+                None => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// Returns the hash of the block at a height.
+    pub(super) async fn hash_at(self: &Arc<Self>, height: u64) -> Result<B256, HistoryFault> {
+        self.blocking(move |this| this.open()?.hash_at(height))
+            .await
+    }
+
+    /// Answers a call as the old node did. The inner error is about the call.
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        method: &str,
+        params: &Value,
+        limits: &Limits,
+    ) -> Result<Result<RawResult, Refused>, HistoryFault> {
+        // A search must not go on after its client has gone.
+        let deadline = CallDeadline::at(Instant::now() + CALL_TIMEOUT);
+        let _abandon = deadline.abandon_on_drop();
+        let mut out = AnswerBuffer::result(&limits.memory, limits.max_bytes, deadline.clone());
+
+        let method = method.to_owned();
+        let params = params.clone();
+        let written = self.blocking(move |this| {
+            match methods::answer(&*this.open()?, &method, &params, &deadline, &mut out) {
+                Ok(()) => Ok(Ok(out)),
+                Err(Failure::Call(error)) => Ok(Err(error)),
+                Err(Failure::Copy(error)) => Err(error),
+            }
+        });
+        let result = match written.await? {
+            Ok(result) => Reply::from(result),
+            Err(error) => return Ok(Err(error.into())),
+        };
+
+        match result.read_to_end(&limits.memory, limits.max_bytes).await {
+            Ok(json) => Ok(Ok(RawResult::of_json(json))),
+            Err(EventError::Refused(limit)) => Ok(Err(limit.into())),
+            Err(EventError::Unavailable) => Err(HistoryFault::Unreadable),
+        }
+    }
+
+    fn open(&self) -> Result<Arc<ChainCopy>, CopyError> {
+        if let Some(copy) = &*self.opened.lock() {
+            return Ok(Arc::clone(copy));
+        }
+
+        let copy = Arc::new(ChainCopy::open(&self.directory)?);
+        *self.opened.lock() = Some(Arc::clone(&copy));
+        Ok(copy)
+    }
+
+    /// Reads from the disk on a blocking thread, and remembers any damage that this meets.
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&Self) -> Result<T, CopyError> + Send + 'static,
+    ) -> Result<T, HistoryFault> {
+        let this = Arc::clone(self);
+        let task = spawn_blocking(move || read(&this).inspect_err(|error| this.note(error)));
+
+        let outcome = task.await.map_err(|_| HistoryFault::Unreadable)?;
+        outcome.map_err(|error| HistoryFault::Copy {
+            cause: error.to_string(),
+        })
+    }
+
+    fn note(&self, error: &CopyError) {
+        let CopyError::Damaged(path) = error else {
+            return;
+        };
+        let version = version_of(path);
+        let mut damaged = self.damaged.lock();
+        damaged.retain(|(other, _)| other != path);
+        damaged.push((path.clone(), version));
+    }
+}
