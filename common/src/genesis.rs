@@ -87,6 +87,9 @@ pub enum GenesisFieldFault {
         /// Highest value allowed.
         max: u64,
     },
+    /// Releases before this one do not know the field, and the genesis allows them.
+    #[error("needs \"oldestRelease\": \"{0}\" beside it")]
+    NeedsRelease(OldestRelease),
     /// There are too few or too many validators.
     #[error("{0} validators, expected 1 to {MAX_MEMBERS}")]
     ValidatorCount(usize),
@@ -351,6 +354,10 @@ pub struct AxolotlGenesis {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub requires_account_roles: bool,
+    /// The contract whose `transactionAllowed` must permit each transaction. It needs an oldest
+    /// release of 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_rules: Option<AccountAddress>,
     /// Whether the authority signs the short form of records and directives. Releases before 0.6
     /// refuse a genesis with this field.
     #[serde(
@@ -672,6 +679,7 @@ impl AxolotlGenesis {
         self.check_timing()?;
         self.check_governance()?;
         self.check_leader_terms()?;
+        self.check_account_rules()?;
         self.check_size_limits()
     }
 
@@ -785,6 +793,14 @@ impl AxolotlGenesis {
         if delay_ms > 0 && self.offline_keys.is_none() {
             let fault = GenesisFieldFault::DelayWithoutOfflineKeys;
             return Err(field_error("axolotl.changeDelayMs", fault));
+        }
+        Ok(())
+    }
+
+    fn check_account_rules(&self) -> Result<(), GenesisError> {
+        if self.account_rules.is_some() && self.oldest_release < Some(OldestRelease::V0_7) {
+            let fault = GenesisFieldFault::NeedsRelease(OldestRelease::V0_7);
+            return Err(field_error("axolotl.accountRules", fault));
         }
         Ok(())
     }

@@ -66,6 +66,9 @@ pub struct ChainParams {
     /// Whether senders and deployers need a role.
     #[serde(rename = "permissions")]
     pub requires_account_roles: bool,
+    /// The contract whose `transactionAllowed` must permit each transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_rules: Option<AccountAddress>,
     /// Whether the authority signs the short form of records and directives.
     #[serde(
         rename = "short_signatures",
@@ -93,6 +96,7 @@ impl Default for ChainParams {
             fee_recipient: None,
             block_reward: Wei(0),
             requires_account_roles: false,
+            account_rules: None,
             authority_signs_short_form: false,
             oldest_release: None,
         }
@@ -126,6 +130,7 @@ impl ChainParams {
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
             block_reward: axolotl.block_reward.unwrap_or_default(),
             requires_account_roles: axolotl.requires_account_roles,
+            account_rules: axolotl.account_rules.and_then(AccountAddress::non_zero),
             authority_signs_short_form: axolotl.authority_signs_short_form,
             oldest_release: axolotl.oldest_release,
         }
@@ -158,6 +163,9 @@ impl ChainParams {
             block_reward: new.block_reward.unwrap_or(self.block_reward),
             requires_account_roles: self.requires_account_roles
                 || new.administrator_changes().is_some(),
+            account_rules: new
+                .account_rules
+                .map_or(self.account_rules, AccountAddress::non_zero),
             authority_signs_short_form: self.authority_signs_short_form
                 || new.enables_short_form_signing,
             oldest_release: self.oldest_release.max(new.oldest_release),
@@ -215,6 +223,7 @@ impl ChainParams {
             empty_block_interval_ms: Some(self.empty_block_interval_ms),
             fee_recipient: Some(self.fee_recipient.unwrap_or(AccountAddress::ZERO)),
             block_reward: Some(self.block_reward),
+            account_rules: Some(self.account_rules.unwrap_or(AccountAddress::ZERO)),
             ..ParamsUpdate::default()
         };
         let mut entries = full_update.entries();
@@ -279,6 +288,8 @@ pub enum Param {
     FeeRecipient,
     /// See [`ChainParams::block_reward`].
     BlockReward,
+    /// See [`ChainParams::account_rules`].
+    AccountRules,
     /// See [`ChainParams::requires_account_roles`].
     Permissions,
     /// See [`ChainParams::authority_signs_short_form`].
@@ -344,6 +355,11 @@ pub struct ParamsUpdate {
     #[serde(rename = "administrators", skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
     pub administrator_changes: Option<AdministratorChanges>,
+    /// The contract whose `transactionAllowed` must permit each transaction; the zero address
+    /// removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[borsh(skip)]
+    pub account_rules: Option<AccountAddress>,
     /// Switches short signatures on, permanently.
     #[serde(
         rename = "short_signatures",
@@ -369,6 +385,7 @@ impl ParamsUpdate {
     pub fn needs_approval(&self) -> bool {
         self.fee_recipient.is_some()
             || self.block_reward.is_some()
+            || self.account_rules.is_some()
             || self.administrator_changes().is_some()
     }
 
@@ -416,6 +433,7 @@ impl ParamsUpdate {
             ),
             (Param::FeeRecipient, self.fee_recipient.map(address)),
             (Param::BlockReward, reward),
+            (Param::AccountRules, self.account_rules.map(address)),
             (
                 Param::Permissions,
                 self.administrator_changes().map(|roles| roles.to_string()),

@@ -10,14 +10,14 @@
 use std::hash::{Hash, Hasher};
 
 use axolotl_common::{
-    ChainParams, Height, ParamsChange, ParamsSchedule,
+    ChainParams, Height, OldestRelease, ParamsChange, ParamsSchedule,
     params::{AccountAddress, GenesisOnlyParams, ParamsFault, ParamsRequest, ParamsUpdate, Wei},
 };
 use stateright::{Model, Property};
 
 use crate::rules::{self, Mutant};
 
-/// No record without an approval schedules another reward, fee recipient or permissions.
+/// No record without an approval schedules another reward, fee recipient, permissions or account rules.
 pub const SET_IS_APPROVED: &str = "money and permissions change only by approval";
 /// No record without an approval cancels such a change.
 pub const CANCEL_IS_APPROVED: &str = "an approved change is cancelled only by approval";
@@ -46,14 +46,20 @@ pub enum Setting {
     Recipient,
     /// Permissions.
     Permissions,
+    /// Account rules, which are set.
+    Rules,
+    /// Account rules, which are removed.
+    NoRules,
 }
 
 impl Setting {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 6] = [
         Self::GasLimit,
         Self::Reward,
         Self::Recipient,
         Self::Permissions,
+        Self::Rules,
+        Self::NoRules,
     ];
 
     fn update(self) -> ParamsUpdate {
@@ -64,6 +70,8 @@ impl Setting {
             Self::Reward => values.block_reward = Some(Wei(1)),
             Self::Recipient => values.fee_recipient = account,
             Self::Permissions => values.permissions_administrator = account,
+            Self::Rules => values.account_rules = account,
+            Self::NoRules => values.account_rules = Some(AccountAddress::ZERO),
         }
         values
     }
@@ -235,11 +243,11 @@ impl ParamsTheft {
 }
 
 /// Returns the values that only the offline keys may change.
-fn guarded(params: ChainParams) -> (u128, Option<[u8; 20]>, bool) {
-    let recipient = params.fee_recipient.map(|account| account.0);
+fn guarded(params: ChainParams) -> (u128, [Option<[u8; 20]>; 2], bool) {
+    let accounts = [params.fee_recipient, params.account_rules];
     (
         params.block_reward.0,
-        recipient,
+        accounts.map(|account| Some(account?.0)),
         params.requires_account_roles,
     )
 }
@@ -249,9 +257,13 @@ impl Model for ParamsTheft {
     type Action = ParamsEvent;
 
     fn init_states(&self) -> Vec<ParamsState> {
+        let params = ChainParams {
+            oldest_release: Some(OldestRelease::NEWEST),
+            ..ChainParams::default()
+        };
         vec![ParamsState {
             height: Height(1),
-            schedule: Schedule(ParamsSchedule::default()),
+            schedule: Schedule(params.into()),
             waiting: None,
             waited: 0,
             approved: Approved::Nothing,
@@ -314,7 +326,7 @@ impl Model for ParamsTheft {
                 matches!(state.unapproved(), None | Some(Record::Set(..)))
             }),
             Property::<Self>::sometimes(APPROVED_APPLIES, |_, state| {
-                let (reward, recipient, permissions) = guarded(state.schedule.0.in_force);
+                let (reward, [recipient, _], permissions) = guarded(state.schedule.0.in_force);
                 reward > 0 && recipient.is_some() && permissions
             }),
             Property::<Self>::sometimes(APPROVED_CANCELS, |_, state| {

@@ -207,6 +207,8 @@ pub enum Mutant {
     WaitingApprovesParams,
     /// The change delay justifies switching permissions on.
     PermissionsUnguarded,
+    /// The change delay justifies removing the account rules.
+    RulesRemovalUnguarded,
     /// The change delay justifies cancelling approved parameters.
     WaitingRevokes,
     /// A cancellation that needs no approval is valid against parameters that needed one.
@@ -449,6 +451,10 @@ pub fn votes_for_params(
         Mutant::PermissionsUnguarded => change
             .request()
             .is_some_and(|request| request.new_values.permissions_administrator.is_some()),
+        Mutant::RulesRemovalUnguarded => change
+            .request()
+            .and_then(|request| request.new_values.account_rules)
+            .is_some_and(|contract| contract.non_zero().is_none()),
         Mutant::WaitingRevokes => *change == ParamsChange::Revoke,
         _ => false,
     };

@@ -19,6 +19,7 @@ fn each_broken_rule_of_the_approval_is_caught() {
     for (mutant, property) in [
         (Mutant::WaitingApprovesParams, SET_IS_APPROVED),
         (Mutant::PermissionsUnguarded, SET_IS_APPROVED),
+        (Mutant::RulesRemovalUnguarded, SET_IS_APPROVED),
         (Mutant::ApprovalUnbound, SET_IS_APPROVED),
         (Mutant::ProposerTrusted, SET_IS_APPROVED),
         (Mutant::WaitingRevokes, CANCEL_IS_APPROVED),

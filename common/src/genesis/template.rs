@@ -240,6 +240,10 @@ impl GenesisTemplate {
             field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
 
+        if axolotl.account_rules.is_some() {
+            axolotl.oldest_release.get_or_insert(OldestRelease::V0_7);
+        }
+
         // Release 0.6 refuses a genesis with `oldestRelease`, even if that names 0.6.
         if axolotl.oldest_release == Some(OldestRelease::V0_6) {
             axolotl.oldest_release = None;

@@ -104,6 +104,12 @@ pub enum ParamsFault {
     /// The oldest release would not rise.
     #[error("oldest-release is {0} already, and can only rise")]
     OldestReleaseNotHigher(OldestRelease),
+    /// Account rules are set on a chain that release 0.6 may still run.
+    #[error(
+        "account-rules needs a chain that only 0.7 and later may run; upgrade every node and follower, and set \
+         oldest-release=0.7 first"
+    )]
+    AccountRulesNeedRelease,
     /// The record grants the administrator role to nobody, or names the zero address.
     #[error("permissions need an administrator other than the zero address")]
     NoAdministrator,
@@ -118,7 +124,7 @@ pub enum ParamsFault {
     Passed(Height),
     /// A record that needs no approval would undo one that did.
     #[error(
-        "the scheduled values change the fee recipient, the block reward or permissions; cancelling them needs an approval"
+        "the scheduled values change the fee recipient, the block reward, account rules or permissions; cancelling them needs an approval"
     )]
     Approved,
     /// There is no pending change to cancel.
@@ -269,6 +275,9 @@ impl GenesisOnlyParams {
         let after = before.updated(update);
         self.check_intervals(&after)?;
         self.check_storable(&after)?;
+        if update.account_rules.is_some() && after.oldest_release < Some(OldestRelease::V0_7) {
+            return Err(ParamsFault::AccountRulesNeedRelease);
+        }
 
         // Administrators are not part of `ChainParams`, so replacing them changes no value there.
         let is_unchanged = after == *before && update.administrator_changes.is_none();

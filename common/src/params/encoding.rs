@@ -7,7 +7,7 @@ use std::io;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{AdministratorChanges, OldestRelease, ParamsChange, ParamsRequest};
+use super::{AccountAddress, AdministratorChanges, OldestRelease, ParamsChange, ParamsRequest};
 
 /// The wire format. Borsh skips the fields that were added to a request after version 1, so each
 /// later version has a variant that appends them to the request.
@@ -35,6 +35,15 @@ enum EncodedParamsChange {
         bool,
         OldestRelease,
     ),
+    /// Version 5 too: appends the same fields, and `account_rules`.
+    SetWithAccountRules(
+        Box<ParamsRequest>,
+        Option<u64>,
+        Option<AdministratorChanges>,
+        bool,
+        Option<OldestRelease>,
+        AccountAddress,
+    ),
 }
 
 impl EncodedParamsChange {
@@ -44,7 +53,18 @@ impl EncodedParamsChange {
         let administrators = request.new_values.administrator_changes.clone();
         let short_signatures = request.new_values.enables_short_form_signing;
 
-        if let Some(release) = request.new_values.oldest_release {
+        let release = request.new_values.oldest_release;
+
+        if let Some(contract) = request.new_values.account_rules {
+            Self::SetWithAccountRules(
+                request,
+                multiple,
+                administrators,
+                short_signatures,
+                release,
+                contract,
+            )
+        } else if let Some(release) = release {
             Self::SetWithOldestRelease(request, multiple, administrators, short_signatures, release)
         } else if short_signatures {
             Self::SetWithShortSignatures(request, multiple, administrators)
@@ -103,6 +123,21 @@ impl BorshDeserialize for ParamsChange {
                 request.new_values.administrator_changes = administrators;
                 request.new_values.enables_short_form_signing = short_signatures;
                 request.new_values.oldest_release = Some(release);
+                Self::Set(request)
+            }
+            EncodedParamsChange::SetWithAccountRules(
+                mut request,
+                multiple,
+                administrators,
+                short_signatures,
+                release,
+                contract,
+            ) => {
+                request.new_values.max_base_fee_multiple = multiple;
+                request.new_values.administrator_changes = administrators;
+                request.new_values.enables_short_form_signing = short_signatures;
+                request.new_values.oldest_release = release;
+                request.new_values.account_rules = Some(contract);
                 Self::Set(request)
             }
         })

@@ -35,7 +35,7 @@ pub enum OldestRelease {
     #[serde(rename = "0.6")]
     #[strum(serialize = "0.6")]
     V0_6 = 6,
-    /// Also enables [motions](crate::owners::Motion).
+    /// Also enables [motions](crate::owners::Motion) and account rules.
     #[serde(rename = "0.7")]
     #[strum(serialize = "0.7")]
     V0_7 = 7,

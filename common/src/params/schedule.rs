@@ -6,7 +6,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ChainParams, GenesisOnlyParams, ParamsFault, ParamsUpdate};
+use super::{ChainParams, GenesisOnlyParams, OldestRelease, ParamsFault, ParamsUpdate};
 use crate::{ids::Height, short_form::SHORT_FORM_VERSION};
 
 /// New parameter values, and the height from which they apply.
@@ -57,6 +57,7 @@ impl ParamsChange {
         }
 
         match new_values {
+            Some(values) if values.account_rules.is_some() => OldestRelease::V0_7.params_version(),
             Some(values) if values.enables_short_form_signing => SHORT_FORM_VERSION,
             Some(values) if values.administrator_changes.is_some() => 3,
             Some(values) if values.max_base_fee_multiple.is_some() => 2,
@@ -156,6 +157,7 @@ impl ParamsSchedule {
         let scheduled = self.newest();
         let needed_approval = scheduled.fee_recipient != self.in_force.fee_recipient
             || scheduled.block_reward != self.in_force.block_reward
+            || scheduled.account_rules != self.in_force.account_rules
             || scheduled.requires_account_roles != self.in_force.requires_account_roles;
         if needed_approval {
             ParamsChange::Revoke

@@ -10,7 +10,9 @@ use axolotl_common::{
 };
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, StateError,
-    TimeLimit, TxSource, build_block, complete_block, fork_schedule, params_schedule,
+    TimeLimit, Transaction, TxSource, build_block, complete_block,
+    execution::{RuleCheck, check_account_rules},
+    fork_schedule, params_schedule,
     permissions::administrators_are_replaceable,
 };
 use axolotl_storage::block_log::BlockRecord;
@@ -314,6 +316,17 @@ impl Chain {
             .state(head.height())
             .is_ok_and(|state| administrators_are_replaceable(&*state).unwrap_or(false));
         !are_replaceable
+    }
+
+    /// Asks the account rules about a transaction, as a block above the head would at the Unix time
+    /// `now_s`. Returns `None` if no rule applies to it.
+    ///
+    /// It also returns `None` while there is no state, and if the store fails, which ends the
+    /// process elsewhere. That admits nothing to a block, since each block checks again.
+    pub fn check_account_rules(&self, tx: &Transaction, now_s: u64) -> Option<RuleCheck> {
+        let head = self.head();
+        let state = self.state(head.height()).ok()?;
+        check_account_rules(self.spec(), &head.header, head.hash, &*state, tx, now_s).ok()?
     }
 
     /// Returns the parameters of the block above the head.

@@ -11,6 +11,7 @@
 //! - If blocks skip a transaction, its entry node sends a *reminder*: it sends the transaction
 //!   directly to the leader and the next leader, until the transaction leaves the pool. Otherwise a
 //!   leader that never received the transaction would go on leading with empty blocks.
+//! - On a chain with account rules, a transaction that waits is [checked again](rule_sweep).
 //! - A peer that connects is sent the transactions in the pool. A peer that is still syncing then
 //!   discards most of them, and [fetches the pool](pool_sync) later.
 //! - After a restart, the transactions in the pool's journal return to the pool ([`TxJournalReadmission`]).
@@ -18,6 +19,7 @@
 
 mod early;
 pub mod pool_sync;
+mod rule_sweep;
 
 use std::{
     sync::Arc,
@@ -387,6 +389,7 @@ impl TransactionTasks {
             decode_peer_batches(handle.clone(), self.inbox),
             relay_unincluded_batches(handle.clone(), self.relay_queue),
             early::retry(handle.clone(), self.retry_queue),
+            rule_sweep::run(handle.chain.clone(), handle.txpool.clone()),
             finish_readmission
         );
     }

@@ -114,6 +114,11 @@ pub enum FieldFault {
          writes it"
     )]
     NoAdministrator,
+    /// The account rules would refuse every sender.
+    #[error(
+        "no account in `alloc` has code at this address, so every transaction would be refused"
+    )]
+    NoRules,
     /// The state would hold storage of an account that is empty.
     #[error("an account with neither code nor nonce has no storage")]
     StorageAlone,
@@ -211,6 +216,18 @@ impl ChainSpec {
         let mut state = alloc::read(doc.value(), &mut faults);
         if doc.axolotl().requires_account_roles && !has_administrator(&state) {
             faults.add("alloc", FieldFault::NoAdministrator);
+        }
+        if let Some(contract) = ChainParams::of_genesis(&doc).account_rules {
+            let account = state
+                .accounts
+                .get(&crate::state::account_key(&contract.0.into()));
+            if !account
+                .copied()
+                .flatten()
+                .is_some_and(|account| account.has_code())
+            {
+                faults.add("axolotl.accountRules", FieldFault::NoRules);
+            }
         }
         faults.end()?;
         let root = update_root(&MemoryState::default(), &mut state);

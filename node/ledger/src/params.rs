@@ -11,6 +11,7 @@
 //!     block reward
 //! slots 5 to 8: the next parameters, in the same form
 //! slot 9:       their first height, or 0
+//! slots 10, 11: the contract of the account rules, in force and next, or 0
 //!
 //! switches: 1 for permissions + 2 for short signatures + 256 times the number of the oldest release (7 for 0.7)
 //! ```
@@ -35,6 +36,8 @@ use crate::{
 const IN_FORCE_SLOT: u64 = 1;
 const NEXT_SLOT: u64 = 5;
 const HEIGHT_SLOT: u64 = 9;
+const RULES_IN_FORCE_SLOT: u64 = 10;
+const NEXT_RULES_SLOT: u64 = 11;
 /// Position of the oldest release among the switches, in bits.
 const RELEASE_SHIFT: u32 = 8;
 
@@ -63,7 +66,11 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
     ]
 }
 
-fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
+fn rules_word(params: &ChainParams) -> U256 {
+    U256::from_be_slice(&params.account_rules.unwrap_or(AccountAddress::ZERO).0)
+}
+
+fn of_words([limits, pace, recipient, reward]: [U256; 4], rules: U256) -> ChainParams {
     let [
         gas_limit,
         max_block_bytes,
@@ -90,6 +97,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
         requires_account_roles: switches & 1 != 0,
+        account_rules: AccountAddress(Address::from_word(rules.into()).into_array()).non_zero(),
         authority_signs_short_form: switches & 2 != 0,
         oldest_release: OldestRelease::from_repr((switches >> RELEASE_SHIFT) as u8),
     }
@@ -118,23 +126,23 @@ pub fn params_schedule(
     if !has_params_record(state)? {
         return Ok(spec.genesis_params().into());
     }
-    let read = |first: u64| {
+    let read = |first: u64, rules_slot: u64| {
         let words = [
             word(first)?,
             word(first + 1)?,
             word(first + 2)?,
             word(first + 3)?,
         ];
-        Ok::<_, StateError>(of_words(words))
+        Ok::<_, StateError>(of_words(words, word(rules_slot)?))
     };
     let next = match Height(word(HEIGHT_SLOT)?.saturating_to()) {
         Height(0) => None,
         height => Some(ScheduledParams {
             activation_height: height,
-            params: read(NEXT_SLOT)?,
+            params: read(NEXT_SLOT, NEXT_RULES_SLOT)?,
         }),
     };
-    let in_force = read(IN_FORCE_SLOT)?;
+    let in_force = read(IN_FORCE_SLOT, RULES_IN_FORCE_SLOT)?;
     Ok(ParamsSchedule {
         in_force,
         scheduled_params: next,
@@ -150,7 +158,14 @@ pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256,
             .map_or(0, |next| next.activation_height.0),
     );
     let words = [to_words(&schedule.in_force), next.unwrap_or_default()];
-    let words = words.into_iter().flatten().chain([height]);
+    let next_rules = schedule
+        .scheduled_params
+        .map(|next| rules_word(&next.params));
+    let rules = [
+        rules_word(&schedule.in_force),
+        next_rules.unwrap_or_default(),
+    ];
+    let words = words.into_iter().flatten().chain([height]).chain(rules);
     (IN_FORCE_SLOT..).map(U256::from).zip(words)
 }
 

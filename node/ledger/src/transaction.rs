@@ -209,6 +209,17 @@ pub enum TransactionError {
         /// Sender.
         sender: Address,
     },
+    /// The chain has [account rules](crate::execution::check_account_rules), which do not allow it.
+    #[error(
+        "transaction not permitted: the account rules at {contract} do not allow this transaction of {sender}; ask their \
+         administrator"
+    )]
+    RefusedByAccountRules {
+        /// Sender.
+        sender: Address,
+        /// The contract with the rules.
+        contract: Address,
+    },
     /// A rule for which geth has no message.
     #[error("{detail}")]
     Other {
@@ -257,6 +268,7 @@ impl TransactionError {
             | Self::SenderNotEoa { .. }
             | Self::SenderNotPermitted { .. }
             | Self::DeployerNotPermitted { .. }
+            | Self::RefusedByAccountRules { .. }
             | Self::Other { .. } => false,
         }
     }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod account_rules;
 mod blocks;
 mod calls;
 mod forks;

@@ -26,13 +26,13 @@ use crate::support::*;
 const TREASURY: Address = Address::repeat_byte(0x7e);
 const SOMEONE: TxKind = TxKind::Call(Address::repeat_byte(1));
 
-fn set(values: Value, height: Option<u64>) -> ParamsChange {
+pub(crate) fn set(values: Value, height: Option<u64>) -> ParamsChange {
     ParamsChange::Set(
         serde_json::from_value(json!({ "values": values, "height": height })).unwrap(),
     )
 }
 
-fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, Bytes) {
+pub(crate) fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, Bytes) {
     let record = EpochRecord {
         number: Epoch(chain.validators.epoch().0 + 1),
         kind: RecordKind::Params(change),
@@ -47,7 +47,7 @@ fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, Bytes) {
     (record, request)
 }
 
-fn offer(chain: &TestChain, request: Bytes) -> ExecutedBlock {
+pub(crate) fn offer(chain: &TestChain, request: Bytes) -> ExecutedBlock {
     let attributes = BlockAttributes {
         requests: vec![request],
         ..chain.attributes()
@@ -56,7 +56,7 @@ fn offer(chain: &TestChain, request: Bytes) -> ExecutedBlock {
 }
 
 /// Adds a block that carries the change, and puts its epoch into force.
-fn carry(chain: &mut TestChain, change: ParamsChange) {
+pub(crate) fn carry(chain: &mut TestChain, change: ParamsChange) {
     let (record, request) = record(chain, change);
     let built = offer(chain, request);
     assert_eq!(built.block.requests.len(), 1, "{record:?}");

@@ -286,6 +286,7 @@ struct Rpc {
     reads: Arc<FairSemaphore>,
     admissions: Arc<eth::send::Admissions>,
     burst_permits: Arc<tokio::sync::Semaphore>,
+    unpaid_rule_gas: Mutex<eth::account_rules::UnpaidGas>,
     bodies: BodyBudget,
     params: ParamsBudget,
     /// Budget for answers.
@@ -339,6 +340,7 @@ impl Rpc {
             reads: FairSemaphore::new(reads),
             admissions: groups::Groups::new(heavy / 2, eth::send::admit),
             burst_permits: eth::send::burst_permits(),
+            unpaid_rule_gas: Mutex::default(),
             bodies,
             params: ParamsBudget::new(),
             answers,

@@ -17,6 +17,7 @@ use axolotl_ledger::{SkipReason, TransactionError, Tx, TxSource};
 use parking_lot::Mutex;
 
 use super::{
+    dropped::DropReason,
     pool::Pool,
     queue::{HeadKey, Pooled},
 };
@@ -176,7 +177,12 @@ impl TxSource for BestTransactions {
         tracing::info!(hash = %tx.hash(), sender = %tx.sender(), %why, "dropped from the pool: no block can hold it");
         self.last.take_if(|last| last.sender() == tx.sender());
         self.skipped.insert(tx.sender());
-        self.pool.lock().remove(&tx.hash());
+
+        let reason = match why {
+            TransactionError::RefusedByAccountRules { .. } => DropReason::NotPermitted,
+            _ => DropReason::Invalid,
+        };
+        self.pool.lock().remove_because(&tx.hash(), reason);
     }
 
     /// Leaves the sender out for this block; the caller that set the limit decides about the transaction.

@@ -24,7 +24,7 @@ pub enum DropReason {
     /// The balance fell.
     #[error("its account can no longer pay for it")]
     InsufficientFunds,
-    /// The account lost its role.
+    /// The account lost its role, or the account rules no longer allow the transaction.
     #[error("its account is no longer permitted to send it")]
     NotPermitted,
     /// Empty blocks passed while it was executable.

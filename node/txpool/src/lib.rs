@@ -208,6 +208,45 @@ impl TxPool {
         }
     }
 
+    /// Returns whether the next block has account rules.
+    pub fn has_account_rules(&self) -> bool {
+        self.params.read().account_rules.is_some()
+    }
+
+    /// Returns whether a transaction passes the checks of [`Self::add`] that do not depend on other
+    /// transactions. Only then is it worth the call to the account rules.
+    pub fn passes_first_checks(&self, tx: &Transaction, sender: SenderState) -> bool {
+        self.check(tx).is_ok()
+            && sender.permits(tx).is_ok()
+            && tx.nonce() >= sender.nonce
+            && tx.max_cost() <= sender.balance
+    }
+
+    /// Counts a refusal that was decided outside the pool.
+    pub fn count_refusal(&self, code: &'static str) {
+        self.counters.refused(code);
+    }
+
+    /// Removes a transaction that the account rules no longer allow. Those behind it are queued.
+    pub fn drop_not_permitted(&self, hash: &B256) {
+        self.change(|pool| pool.remove_because(hash, DropReason::NotPermitted));
+    }
+
+    /// Returns the number of the newest arrival. The pool numbers transactions as they arrive.
+    pub fn newest_arrival(&self) -> u64 {
+        self.pool.lock().newest_arrival()
+    }
+
+    /// Returns at most so many transactions from this sender and nonce on, in that order, that have
+    /// been in the pool since this arrival or longer.
+    pub fn waiting_since(&self, arrival: u64, from: (Address, u64), most: usize) -> Vec<Tx> {
+        let pool = self.pool.lock();
+        pool.starting_at(from.0, from.1)
+            .filter_map(|tx| pool.get_if_arrived_by(&tx.hash(), arrival))
+            .take(most)
+            .collect()
+    }
+
     /// Checks transactions against these parameters from now on, and drops those in the pool that they exclude.
     pub fn follow_params(&self, params: ChainParams) {
         if self.params() == params {

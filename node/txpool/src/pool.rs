@@ -151,6 +151,17 @@ impl Pool {
         self.reached
     }
 
+    /// Returns the number of the newest arrival.
+    pub(super) fn newest_arrival(&self) -> u64 {
+        self.seq
+    }
+
+    /// Returns a transaction if it is in the pool since this arrival, or longer.
+    pub(super) fn get_if_arrived_by(&self, hash: &B256, arrival: u64) -> Option<Tx> {
+        let pooled = self.pooled(hash).filter(|pooled| pooled.seq <= arrival)?;
+        Some(pooled.tx.clone())
+    }
+
     /// Executable transactions of this node's clients that came before the arrival with this number, at most `most`.
     /// Those of a sender are in the order of their nonces.
     pub fn own_before(&self, arrival: u64, most: usize) -> Vec<Tx> {
@@ -443,8 +454,13 @@ impl Pool {
 
     /// Removes a transaction that no block can hold. Those behind it wait for another one of its nonce.
     pub(super) fn remove(&mut self, hash: &B256) -> Option<Tx> {
+        self.remove_because(hash, DropReason::Invalid)
+    }
+
+    /// As [`Self::remove`], with the reason that its sender can ask for.
+    pub(super) fn remove_because(&mut self, hash: &B256, reason: DropReason) -> Option<Tx> {
         let (sender, nonce) = *self.by_hash.get(hash)?;
-        self.dropped.insert(*hash, DropReason::Invalid);
+        self.dropped.insert(*hash, reason);
         self.take(&sender, nonce, true).map(|pooled| pooled.tx)
     }
 

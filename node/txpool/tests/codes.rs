@@ -89,6 +89,10 @@ fn invalid() -> Vec<TransactionError> {
         TransactionError::SenderNotEoa { sender },
         TransactionError::SenderNotPermitted { sender },
         TransactionError::DeployerNotPermitted { sender },
+        TransactionError::RefusedByAccountRules {
+            sender,
+            contract: Address::repeat_byte(0x22),
+        },
         TransactionError::Other {
             detail: "the EVM's own text".to_owned(),
         },

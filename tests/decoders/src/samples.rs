@@ -209,6 +209,13 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
             },
             activation_height: Some(Height(100)),
         }))),
+        RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
+            new_values: ParamsUpdate {
+                account_rules: Some(AccountAddress([8; 20])),
+                ..ParamsUpdate::default()
+            },
+            activation_height: None,
+        }))),
         RecordKind::Params(ParamsChange::Withdraw),
     ];
     let signed = kinds.map(|kind| {

@@ -1,8 +1,9 @@
 //! Size limits and rewards of a chain, as flags of `axolotl genesis` say them.
 
+use alloy_primitives::Address;
 use axolotl_client::options::WalletArgs;
-use axolotl_common::params::MaxBaseFeeMultiple;
-use axolotl_ledger::amount::Amount;
+use axolotl_common::params::{AccountAddress, MaxBaseFeeMultiple};
+use axolotl_ledger::{amount::Amount, params::typed_address};
 use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,7 +11,10 @@ use serde_json::{Value, json};
 /// Path of the field that bounds the base fee.
 pub(super) const FEE_MULTIPLE: &str = "axolotl.maxBaseFeeMultiple";
 
-/// Arguments about size limits and rewards.
+/// Path of the field that names the contract with the account rules.
+pub(super) const ACCOUNT_RULES: &str = "axolotl.accountRules";
+
+/// Arguments about size limits, rewards and account rules.
 #[derive(Args, Clone, Debug)]
 pub struct ParameterArgs {
     /// Largest contract that can be deployed, such as 48k; at most 64k [default: 24576].
@@ -29,6 +33,10 @@ pub struct ParameterArgs {
     /// Ether that each block creates for the fee recipient, such as 2ether.
     #[arg(long, value_name = "AMOUNT", requires = "fee_recipient")]
     block_reward: Option<Amount>,
+    /// Contract whose `transactionAllowed` must permit each transaction, as under Besu's account permissioning. It must be
+    /// among the accounts of the genesis.
+    #[arg(long, value_name = "ADDRESS", value_parser = typed_address)]
+    account_rules: Option<AccountAddress>,
 }
 
 fn bytes(text: &str) -> Result<u64, &'static str> {
@@ -72,6 +80,11 @@ pub(super) fn set(document: &mut Value, field: &str, value: Value) {
 }
 
 impl ParameterArgs {
+    /// Returns the contract with the account rules.
+    pub(super) fn account_rules(&self) -> Option<Address> {
+        self.account_rules.map(|contract| Address::from(contract.0))
+    }
+
     /// Returns the values of the flags that were given.
     ///
     /// # Errors
@@ -100,6 +113,12 @@ impl ParameterArgs {
             ),
             ("--fee-recipient", "axolotl.feeRecipient", recipient),
             ("--block-reward", "axolotl.blockReward", reward),
+            (
+                "--account-rules",
+                ACCOUNT_RULES,
+                self.account_rules()
+                    .map(|contract| json!(format!("{contract:#x}"))),
+            ),
         ]))
     }
 }

@@ -299,6 +299,15 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
             "this cannot be undone: nodes and followers of releases before {release} stop, and cannot open their data"
         ));
     }
+    if let Some(contract) = request.new_values.account_rules {
+        let effect = match contract.non_zero() {
+            Some(_) => {
+                "this contract can refuse every sender but the administrators. Compare its address digit by digit"
+            }
+            None => "senders that the account rules have refused can send again",
+        };
+        warnings.push(effect.to_owned());
+    }
     if request.new_values.administrator_changes().is_some() {
         let effect = if before.requires_account_roles {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"

@@ -1,5 +1,6 @@
 //! `axolotl params`.
 
+mod account_rules;
 mod administrators;
 mod values;
 
@@ -118,6 +119,12 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .and_then(|request| request.new_values.administrator_changes())
     {
         administrators::confirm(&operation, &roles, sources).await?;
+    }
+    if let Some(contract) = request
+        .as_ref()
+        .and_then(|request| request.new_values.account_rules?.non_zero())
+    {
+        account_rules::confirm(&operation, contract, sources).await?;
     }
     let (decision, epoch) = send(&operation.registry, request.as_ref()).await?;
     if let Ok(status) = operation.registry.status().await {

@@ -260,6 +260,22 @@ fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay()
             unapproved,
             unapproved,
         ),
+        (
+            set(ParamsUpdate {
+                account_rules: account,
+                ..none.clone()
+            }),
+            unapproved,
+            unapproved,
+        ),
+        (
+            set(ParamsUpdate {
+                account_rules: Some(AccountAddress::ZERO),
+                ..none.clone()
+            }),
+            unapproved,
+            unapproved,
+        ),
         (signed(ParamsChange::Withdraw), early, None),
         (signed(ParamsChange::Cancel), None, None),
         (signed(ParamsChange::Revoke), unapproved, unapproved),

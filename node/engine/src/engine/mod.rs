@@ -79,7 +79,7 @@ pub use self::error::{ChainConflict, EngineError, ExecutionRefusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
 pub use self::status_facts::{PeerStatusData, SharedPeerStatusData, VoteArrival, VoteArrivals};
-pub(crate) use self::worker::{base_fee_above, sender_state};
+pub(crate) use self::worker::{base_fee_above, sender_state, unix_now_s};
 use self::{
     runner::EngineRunner,
     worker::{BlockWorker, JOB_QUEUE_CAPACITY, WorkerJob},

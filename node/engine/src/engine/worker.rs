@@ -913,7 +913,7 @@ fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
     contract.map(|contract| contract.storage_root)
 }
 
-pub(super) fn unix_now_s() -> u64 {
+pub(crate) fn unix_now_s() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since_epoch| since_epoch.as_secs())

@@ -18,6 +18,7 @@ use revm::{
 
 use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
+    account_rules,
     database::BlockState,
     deadline::{Evm, MAX_ROOT_TIME_PER_KEY, TimeLimit},
     evm::{EvmRejection, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
@@ -30,6 +31,7 @@ use crate::{
     failures::Failure,
     genesis::ChainSpec,
     params::{bytes, max_transactions_bytes},
+    permissions::Role,
     receipts::{Receipt, log_bytes, receipts_root_and_bloom, stored_bytes},
     state::{FlatState, StateError, update_tries},
     transaction::{Transaction, TransactionError, Tx},
@@ -104,6 +106,12 @@ pub fn build_block(
                 txs.skip_sender(&tx, &SkipReason::Logs);
             }
             Err(EvmRejection::Transaction(why)) if why.is_final() => txs.discard(&tx, &why),
+            // If it stayed, every block would pay for its check again.
+            Err(EvmRejection::Transaction(
+                why @ TransactionError::RefusedByAccountRules { .. },
+            )) => {
+                txs.discard(&tx, &why);
+            }
             Err(EvmRejection::Transaction(why)) => txs.skip_sender(&tx, &SkipReason::Invalid(why)),
             Err(EvmRejection::State(error)) => return Err(error.into()),
             Err(EvmRejection::Interrupted) => txs.interrupted(&tx),
@@ -247,7 +255,7 @@ pub fn complete_block(
 }
 
 /// The header of the block after `parent`, but for what follows from its contents.
-fn header_after(
+pub(super) fn header_after(
     schedules: &Schedules,
     parent: &Header,
     parent_hash: B256,
@@ -335,6 +343,8 @@ struct Run<'a> {
     base_fee: u64,
     gas_limit: u64,
     gas_used: u64,
+    /// Gas of the calls to the account rules. It takes room in the block, but nobody pays for it.
+    rule_gas: u64,
     /// Most bytes of logs; `None` on chains of earlier releases.
     max_log_bytes: Option<u64>,
     /// Whether a transaction may lack a chain id.
@@ -378,6 +388,7 @@ impl<'a> Run<'a> {
             base_fee,
             gas_limit: header.gas_limit,
             gas_used: 0,
+            rule_gas: 0,
             max_log_bytes: spec.max_log_bytes,
             allows_unprotected: spec.allows_unprotected,
             params: rules.params,
@@ -390,7 +401,25 @@ impl<'a> Run<'a> {
     }
 
     fn gas_left(&self) -> u64 {
-        self.gas_limit - self.gas_used
+        // The check of the last transaction may exceed the limit. Otherwise one that asks for all
+        // the gas of a block could never be included.
+        (self.gas_limit - self.gas_used).saturating_sub(self.rule_gas)
+    }
+
+    /// Checks the sender's role, and then the account rules.
+    fn check_permission(&mut self, tx: &Transaction) -> Result<(), EvmRejection> {
+        let role = if self.params.requires_account_roles {
+            permit(&mut self.evm, tx.sender(), tx.is_create())?
+        } else {
+            Role::default()
+        };
+        let Some(contract) = account_rules::contract_for(&self.params, role) else {
+            return Ok(());
+        };
+
+        let check = account_rules::call(&mut self.evm, contract, tx)?;
+        self.rule_gas += check.gas_used;
+        check.verdict.map_err(EvmRejection::Transaction)
     }
 
     /// Executes one transaction whose gas limit is not above [`Run::gas_left`].
@@ -402,9 +431,7 @@ impl<'a> Run<'a> {
         }
         Transaction::check_size(tx.raw(), self.params.max_transaction_bytes)
             .map_err(EvmRejection::Transaction)?;
-        if self.params.requires_account_roles {
-            permit(&mut self.evm, tx.sender(), tx.is_create())?;
-        }
+        self.check_permission(tx)?;
         begin_transaction(&mut self.evm);
         let executed = self
             .evm

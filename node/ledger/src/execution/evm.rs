@@ -138,19 +138,19 @@ pub(crate) fn intrinsic_gas(tx: &Transaction, rules: Rules) -> (u64, u64) {
 }
 
 /// Checks the sender's role on a chain with permissions, and denies the calls of its next transaction to create contracts if
-/// it may not deploy. `creates`: the transaction itself creates one.
+/// it may not deploy. `creates`: the transaction itself creates one. Returns the role.
 pub(super) fn permit<I>(
     evm: &mut Evm<'_, I>,
     sender: Address,
     creates: bool,
-) -> Result<(), EvmRejection> {
+) -> Result<Role, EvmRejection> {
     let database = &mut evm.ctx.journaled_state.database;
     let role = Role::read(sender, |slot| database.storage(PERMISSIONS_ADDRESS, slot))?;
     role.check(sender, creates)
         .map_err(EvmRejection::Transaction)?;
     // EIP-3860 makes CREATE and CREATE2 fail above this length.
     evm.ctx.cfg.limit_contract_initcode_size = (role < Role::Deployer).then_some(0);
-    Ok(())
+    Ok(role)
 }
 
 /// Why revm did not execute a transaction.

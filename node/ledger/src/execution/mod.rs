@@ -5,6 +5,7 @@
 //! [`estimate_gas`] run a client's call on a state without changing it, [`simulate`] whole blocks of them.
 //! [`Replay`] traces the transactions of a block that was executed.
 
+mod account_rules;
 mod blocks;
 mod calls;
 mod database;
@@ -32,6 +33,7 @@ use crate::{
     transaction::{TransactionError, Tx},
 };
 
+pub use account_rules::{MAX_RULE_GAS, RuleCheck, check_account_rules};
 pub use blocks::{
     build_block, complete_block, execute_block,
     reexecute::{Reexecuted, reexecute_block},
@@ -73,8 +75,8 @@ pub trait TxSource {
     /// The execution of the transaction just handed out did not end in its time: it is not in the block.
     fn interrupted(&mut self, tx: &Tx);
 
-    /// The transaction just handed out can be in no block of the chain any more: give none of its sender
-    /// for this block, and do not keep it.
+    /// The transaction just handed out can be in no block of the chain any more, or the account
+    /// rules refuse it: give none of its sender for this block, and do not keep it.
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
     }

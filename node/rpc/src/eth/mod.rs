@@ -1,5 +1,6 @@
 //! The `eth` methods, by what they read.
 
+pub(super) mod account_rules;
 pub(super) mod accounts;
 pub(super) mod blocks;
 pub(super) mod calls;

@@ -18,7 +18,7 @@ use crate::{
     Answer,
     call::RpcCall,
     error::RpcError,
-    eth::blocks::receipt_of,
+    eth::{account_rules, blocks::receipt_of},
     groups::Groups,
     params::{BlockParam, Count, Data, Params},
     state::account_in,
@@ -197,6 +197,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         .client
         .known()
         .map_or(TxOrigin::Local, TxOrigin::Client);
+    let rule_gas = account_rules::check(rpc, &tx, sender)?;
     match txpool.add(Arc::clone(&tx), origin, sender) {
         Ok(added) => {
             // The transaction is accepted; if this fails, the next block does the same.
@@ -213,7 +214,12 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         }
         Err(TxPoolError::AlreadyKnown) => Ok(None),
         Err(TxPoolError::Invalid(error)) => Err(refused(error)),
-        Err(error) => Err(declined(&error)),
+        // Honest senders meet these two under load, and the gateway slows them down already.
+        Err(error @ (TxPoolError::Full | TxPoolError::SenderLimit(_))) => Err(declined(&error)),
+        Err(error) => {
+            account_rules::note_unpaid(rpc, tx.sender(), rule_gas);
+            Err(declined(&error))
+        }
     }
 }
 
@@ -279,7 +285,7 @@ fn not_kept(failure: &JournalFailure) -> RpcError {
 
 /// Returns the message of geth's transaction pool where it differs from that of its block
 /// processing, which [`TransactionError`] has: clients match on the former.
-fn refused(error: TransactionError) -> RpcError {
+pub(super) fn refused(error: TransactionError) -> RpcError {
     let code = error.code();
     let text = match error {
         TransactionError::WrongChain { .. } => format!("invalid sender: {error}"),

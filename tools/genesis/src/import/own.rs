@@ -34,8 +34,8 @@ const GOVERNANCE: [&str; 7] = [
     "offlineKeys",
     "changeDelayMs",
 ];
-/// Slots of the schedules: one for forks, nine for parameters.
-pub(super) const SCHEDULE_SLOTS: u8 = 10;
+/// Slots of the schedules: one for forks, eleven for parameters.
+pub(super) const SCHEDULE_SLOTS: u8 = 12;
 
 /// Returns whether a genesis is one of Axolotl.
 pub(super) fn is_own(document: &Map<String, Value>) -> bool {
@@ -152,6 +152,10 @@ impl SystemAccounts {
         let mut changes = Vec::new();
         if has_params_record(&state)? {
             let before = fields_of(&spec.genesis_params());
+            // `spec` lacks the rules of the settings, so their removal would pass for no change.
+            if params.account_rules.is_none() && !settings["axolotl"]["accountRules"].is_null() {
+                changes.push((parameters::ACCOUNT_RULES, Value::Null));
+            }
             changes.extend(
                 fields_of(&params)
                     .into_iter()
@@ -178,7 +182,7 @@ impl SystemAccounts {
 }
 
 /// Returns the parameters as fields of a template.
-fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
+fn fields_of(params: &ChainParams) -> [(&'static str, Value); 11] {
     let ChainParams {
         gas_limit,
         max_block_bytes,
@@ -190,6 +194,7 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         empty_block_interval_ms,
         fee_recipient,
         block_reward,
+        account_rules,
         requires_account_roles: _,
         authority_signs_short_form: _,
         oldest_release: _,
@@ -211,5 +216,6 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         ),
         ("axolotl.feeRecipient", json!(fee_recipient)),
         ("axolotl.blockReward", json!(block_reward)),
+        (parameters::ACCOUNT_RULES, json!(account_rules)),
     ]
 }

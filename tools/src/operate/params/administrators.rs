@@ -2,7 +2,10 @@
 
 use alloy_primitives::{Address, U256};
 use anyhow::Context;
-use axolotl_client::options::{EndpointArgs, RpcTokenArgs};
+use axolotl_client::{
+    json_rpc::JsonRpc,
+    options::{EndpointArgs, RpcTokenArgs},
+};
 use axolotl_common::{params::AdministratorChanges, registry_api::StatusResponse};
 use axolotl_ledger::permissions::PERMISSIONS_ADDRESS;
 use axolotl_settings::{Role, Sources};
@@ -40,12 +43,12 @@ pub(super) async fn confirm(
     }
 }
 
-async fn doubts(
+/// Returns a client of a node or gateway of the registry's chain.
+pub(super) async fn node_of(
     target: &Target,
     status: &StatusResponse,
-    roles: &AdministratorChanges,
     sources: &Sources,
-) -> anyhow::Result<Vec<String>> {
+) -> anyhow::Result<JsonRpc> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
     let endpoint = EndpointArgs {
         rpc: String::new(),
@@ -74,6 +77,16 @@ async fn doubts(
         "{} serves another chain",
         node.name()
     );
+    Ok(node)
+}
+
+async fn doubts(
+    target: &Target,
+    status: &StatusResponse,
+    roles: &AdministratorChanges,
+    sources: &Sources,
+) -> anyhow::Result<Vec<String>> {
+    let node = node_of(target, status, sources).await?;
     let (mut doubts, has_fees) = (Vec::new(), super::of(status)?.in_force.base_fee_floor > 0);
     for account in roles.grant.iter().map(|account| Address::from(account.0)) {
         if node.nonce(account).await? == 0 {

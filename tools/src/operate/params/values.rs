@@ -69,6 +69,10 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             update.fee_recipient = Some(AccountAddress::ZERO);
         }
         Param::FeeRecipient => update.fee_recipient = Some(typed_address(text)?),
+        Param::AccountRules if text.eq_ignore_ascii_case("none") => {
+            update.account_rules = Some(AccountAddress::ZERO);
+        }
+        Param::AccountRules => update.account_rules = Some(typed_address(text)?),
         Param::BlockReward => {
             let reward = u128::try_from(wei()?).ok();
             update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));

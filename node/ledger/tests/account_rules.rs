@@ -1,0 +1,313 @@
+//! A contract decides which transactions may be in a block.
+
+use std::{cell::Cell, time::Duration};
+
+use alloy_consensus::TxLegacy;
+use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
+use axolotl_common::{ParamsChange, genesis::GenesisDocument};
+use axolotl_ledger::{
+    Block, ChainSpec, Cores, ExecutionError, FieldFault, InvalidBlock, Role, SkipReason, TimeLimit,
+    TransactionError, Tx, build_block,
+    execution::{MAX_RULE_GAS, RuleCheck, check_account_rules},
+    permissions::{PERMISSIONS_ADDRESS, permissions_code},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    params::{carry, offer, record, set},
+    support::*,
+};
+
+const RULES: Address = Address::repeat_byte(0x88);
+const SOMEONE: TxKind = TxKind::Call(Address::repeat_byte(1));
+
+/// PUSH0 MSTORE PUSH1 32 PUSH0 RETURN
+const RETURN_TOP: &str = "5f5260205ff3";
+
+/// JUMPDEST PUSH0 JUMP
+const LOOP: &str = "5b5f56";
+
+/// Loops while more than 255 gas are left, and then allows.
+const BURN_AND_ALLOW: &str = "5b60ff5a115f5760015f5260205ff3";
+
+fn contract(code: &str) -> Value {
+    json!({ "balance": "0x0", "nonce": "0x1", "code": format!("0x{code}") })
+}
+
+fn document(code: &str) -> Value {
+    let mut document = genesis(&[(RULES, contract(code))]);
+    document["axolotl"]["oldestRelease"] = json!("0.7");
+    document
+}
+
+fn ruled(mut document: Value) -> TestChain {
+    document["axolotl"]["accountRules"] = json!(RULES);
+    TestChain::of(document)
+}
+
+fn pay(chain: &mut TestChain, from: u64) -> Tx {
+    chain.tx(from, SOMEONE, 1, Bytes::new(), 21_000)
+}
+
+fn check(chain: &TestChain, tx: &Tx) -> Option<RuleCheck> {
+    check_account_rules(&chain.spec, &chain.head, chain.hash, &chain.state, tx, 0).unwrap()
+}
+
+fn refusal(tx: &Tx) -> TransactionError {
+    TransactionError::RefusedByAccountRules {
+        sender: tx.sender(),
+        contract: RULES,
+    }
+}
+
+/// Returns the block with these transactions as a builder without rules would close it.
+fn forged(chain: &TestChain, transactions: Vec<Tx>) -> Block {
+    let empty = chain.build(&mut Queue::default()).block;
+    Block::new(empty.header, transactions, Vec::new())
+}
+
+#[test]
+fn anything_but_true_refuses_for_builder_validators_and_admission() {
+    for (name, code) in [
+        ("false", format!("5f{RETURN_TOP}")),
+        ("two", format!("6002{RETURN_TOP}")),
+        ("true and more", "60015f5260405ff3".to_owned()),
+        ("a revert with true", "60015f5260205ffd".to_owned()),
+        ("no answer", "00".to_owned()),
+        ("a loop", LOOP.to_owned()),
+        ("a write", format!("60015f556001{RETURN_TOP}")),
+        ("a transient write", format!("60015f5d6001{RETURN_TOP}")),
+        ("a log", format!("5f5fa06001{RETURN_TOP}")),
+    ] {
+        let mut chain = ruled(document(&code));
+        let tx = pay(&mut chain, 1);
+        let checked = check(&chain, &tx).unwrap();
+        assert_eq!(checked.verdict, Err(refusal(&tx)), "{name}");
+        assert!(checked.gas_used <= MAX_RULE_GAS, "{name}");
+
+        let mut queue = Queue::new(vec![tx.clone()]);
+        assert_eq!(chain.build(&mut queue).block.transactions, [], "{name}");
+        assert_eq!(queue.discarded, [(tx.hash(), refusal(&tx))], "{name}");
+
+        let invalid = InvalidBlock::Transaction {
+            index: 0,
+            hash: tx.hash(),
+            why: Box::new(refusal(&tx)),
+        };
+        let executed = chain.execute(forged(&chain, vec![tx]));
+        assert_eq!(
+            executed.unwrap_err(),
+            ExecutionError::Invalid(invalid),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn the_rule_gets_the_arguments_that_besu_passed() {
+    let legacy = TxLegacy {
+        chain_id: Some(CHAIN),
+        gas_price: 2 * GWEI,
+        gas_limit: 50_000,
+        to: SOMEONE,
+        value: U256::from(7),
+        input: hex!("c0ffee").into(),
+        ..TxLegacy::default()
+    };
+    let legacy = decode(&sign_legacy(&user(1), legacy));
+    let creation = TestChain::new(&[]).tx(1, TxKind::Create, 0, Bytes::new(), 60_000);
+
+    let selector =
+        &keccak256("transactionAllowed(address,address,uint256,uint256,uint256,bytes)")[..4];
+    let word = |value: u128| B256::from(U256::from(value));
+    let sender = user(1).address().into_word();
+    let target = SOMEONE.to().unwrap().into_word();
+    let payload = B256::right_padding_from(&hex!("c0ffee"));
+    let of_legacy = [
+        sender,
+        target,
+        word(7),
+        word(2 * GWEI),
+        word(50_000),
+        word(192),
+        word(3),
+        payload,
+    ];
+    let of_creation = [
+        sender,
+        word(0),
+        word(0),
+        word(0),
+        word(60_000),
+        word(192),
+        word(0),
+    ];
+
+    for (tx, words) in [(legacy, &of_legacy[..]), (creation, &of_creation[..])] {
+        // Allows only call data with this hash, from the zero address.
+        let expected = keccak256([selector, &words.concat()].concat());
+        let code = format!(
+            "365f5f37365f207f{}14331516{RETURN_TOP}",
+            hex::encode(expected)
+        );
+        ruled(document(&code)).add(vec![tx]);
+    }
+}
+
+#[test]
+fn the_call_shows_in_no_receipt_and_warms_nothing() {
+    // Reads its slot 0 and a precompile's balance, for any caller, and allows.
+    let code = format!("5f5450600131506001{RETURN_TOP}");
+    let run = |mut chain: TestChain| {
+        let txs = [1, 2].map(|from| chain.tx(from, RULES.into(), 0, Bytes::new(), 50_000));
+        let cost = check(&chain, &txs[0]).map(|check| check.gas_used);
+        let built = chain.add(txs.into());
+        (cost, built.receipts, built.block.header.gas_used)
+    };
+
+    let (cost, receipts, gas_used) = run(ruled(document(&code)));
+    assert_eq!(
+        (None, receipts, gas_used),
+        run(TestChain::of(document(&code)))
+    );
+    // The precompile is warm in the first call of an EVM, as it is in every later one.
+    assert_eq!(cost, Some(gas_used / 2 - 21_000));
+}
+
+#[test]
+fn the_gas_of_the_rule_uses_up_the_room_of_the_block() {
+    let mut small = document(BURN_AND_ALLOW);
+    small["gasLimit"] = json!("1000000");
+    let mut chain = ruled(small);
+    let txs: Vec<Tx> = (0..6).map(|from| pay(&mut chain, from)).collect();
+
+    let mut queue = Queue::new(txs.clone());
+    let built = chain.build(&mut queue);
+    assert_eq!(built.block.transactions, txs[..5]);
+    assert_eq!(built.block.header.gas_used, 5 * 21_000);
+    chain.execute(built.block).unwrap();
+
+    let overfull = chain.execute(forged(&chain, txs)).unwrap_err();
+    assert!(
+        matches!(&overfull, ExecutionError::Invalid(InvalidBlock::Transaction { index: 5, why, .. })
+            if **why == TransactionError::GasLimitReached),
+        "{overfull}"
+    );
+
+    let whole_block = chain.tx(7, SOMEONE, 1, Bytes::new(), 1_000_000);
+    chain.add(vec![whole_block]);
+}
+
+#[test]
+fn refusals_cost_a_builder_no_more_than_the_gas_of_a_block() {
+    let mut small = document(LOOP);
+    small["gasLimit"] = json!("600000");
+    let mut chain = ruled(small);
+    let mut queue = Queue::new((0..USERS).map(|from| pay(&mut chain, from)).collect());
+    chain.build(&mut queue);
+    assert_eq!(queue.discarded.len(), 3);
+}
+
+#[test]
+fn roles_come_first_and_administrators_are_exempt() {
+    let role = |role: Role| B256::with_last_byte(role as u8);
+    let slot = |number| user(number).address().into_word().to_string();
+    let mut document = document(LOOP);
+    document["axolotl"]["permissions"] = json!(true);
+    document["alloc"][PERMISSIONS_ADDRESS.to_string()] = json!({
+        "balance": "0x0", "nonce": "0x1", "code": permissions_code(),
+        "storage": { slot(0): role(Role::Administrator), slot(1): role(Role::Deployer) },
+    });
+    let mut chain = ruled(document);
+    let [administrator, deployer, stranger] = [0, 1, 2].map(|from| pay(&mut chain, from));
+    assert_eq!(check(&chain, &administrator), None);
+
+    let mut queue = Queue::new(vec![
+        stranger.clone(),
+        deployer.clone(),
+        administrator.clone(),
+    ]);
+    assert_eq!(chain.build(&mut queue).block.transactions, [administrator]);
+    let sender = stranger.sender();
+    let without_role = SkipReason::Invalid(TransactionError::SenderNotPermitted { sender });
+    assert_eq!(queue.skipped[0], (stranger.hash(), without_role));
+    assert_eq!(queue.discarded, [(deployer.hash(), refusal(&deployer))]);
+}
+
+/// A time limit that ends after so many looks at it.
+struct Countdown(Cell<u32>);
+
+impl TimeLimit for Countdown {
+    fn left(&self) -> Option<Duration> {
+        self.0.set(self.0.get().saturating_sub(1));
+        Some(Duration::from_secs(self.0.get().into()))
+    }
+}
+
+#[test]
+fn a_check_that_runs_out_of_time_is_no_refusal() {
+    let mut chain = ruled(document(BURN_AND_ALLOW));
+    let tx = pay(&mut chain, 1);
+    let mut queue = Queue::new(vec![tx.clone()]);
+    build_block(
+        &chain.spec,
+        &chain.head,
+        chain.hash,
+        &chain.state,
+        chain.governance(),
+        chain.attributes(),
+        &mut queue,
+        &Countdown(Cell::new(20)),
+        Cores::ONE,
+    )
+    .unwrap();
+    assert_eq!(
+        (queue.interrupted, queue.discarded),
+        (vec![tx.hash()], vec![])
+    );
+}
+
+#[test]
+fn records_set_and_remove_the_rules_once_only_0_7_may_run_the_chain() {
+    let mut chain = TestChain::new(&[(RULES, contract(LOOP))]);
+    let tx = pay(&mut chain, 1);
+    let set_rules = |height| set(json!({ "account_rules": RULES }), height);
+    let (_, too_early) = record(&chain, set_rules(None));
+    assert_eq!(offer(&chain, too_early).block.requests.len(), 0);
+
+    carry(&mut chain, set(json!({ "oldest_release": "0.7" }), None));
+    carry(&mut chain, set_rules(Some(9)));
+    let (_, unapproved_cancel) = record(&chain, ParamsChange::Cancel);
+    assert_eq!(offer(&chain, unapproved_cancel).block.requests.len(), 0);
+    carry(&mut chain, ParamsChange::Revoke);
+    assert_eq!(check(&chain, &tx), None);
+
+    carry(&mut chain, set_rules(None));
+    carry(&mut chain, set(json!({ "gas_limit": 9_000_000 }), None));
+    assert_eq!(check(&chain, &tx).unwrap().verdict, Err(refusal(&tx)));
+    carry(
+        &mut chain,
+        set(json!({ "account_rules": Address::ZERO }), None),
+    );
+    chain.add(vec![tx]);
+}
+
+#[test]
+fn a_genesis_with_rules_excludes_release_0_6() {
+    let mut document = genesis(&[]);
+    document["axolotl"]["accountRules"] = json!(RULES);
+    let error = GenesisDocument::from_value(document).unwrap_err();
+    assert!(error.to_string().contains("oldestRelease"), "{error}");
+}
+
+#[test]
+fn a_genesis_whose_rules_have_no_code_is_refused() {
+    let mut document = document("");
+    document["axolotl"]["accountRules"] = json!(RULES);
+    let error =
+        ChainSpec::from_document(GenesisDocument::from_value(document).unwrap()).unwrap_err();
+    assert!(
+        error.0.iter().any(|fault| fault.why == FieldFault::NoRules),
+        "{error}"
+    );
+}

@@ -1,0 +1,44 @@
+use super::*;
+
+/// Returns a client behind one gateway.
+fn client(number: u8) -> ClientPath {
+    let claimed = format!("10.0.0.{number}");
+    ClientPath::of_request(Some([127, 0, 0, 1].into()), [claimed.as_bytes()])
+}
+
+fn sender(number: u8) -> Address {
+    Address::with_last_byte(number)
+}
+
+#[test]
+fn a_refused_sender_waits_for_the_next_window_and_nobody_else_does() {
+    let now = Instant::now();
+    let mut unpaid = UnpaidGas::default();
+    for _ in 0..3 {
+        assert!(!unpaid.is_over_limit(now, sender(1), false, client(1)));
+        unpaid.add(now, sender(1), client(1), MAX_RULE_GAS);
+    }
+
+    assert!(unpaid.is_over_limit(now, sender(1), false, client(2)));
+    assert!(!unpaid.is_over_limit(now, sender(2), true, client(1)));
+    assert!(!unpaid.is_over_limit(now + WINDOW, sender(1), false, client(1)));
+}
+
+#[test]
+fn a_flood_of_new_senders_stops_only_new_senders_of_its_client() {
+    let now = Instant::now();
+    let mut unpaid = UnpaidGas::default();
+    for number in 0..20 {
+        unpaid.add(now, sender(number), client(1), MAX_RULE_GAS);
+    }
+    assert!(unpaid.is_over_limit(now, sender(200), true, client(1)));
+    assert!(!unpaid.is_over_limit(now, sender(200), false, client(1)));
+    assert!(!unpaid.is_over_limit(now, sender(200), true, client(2)));
+
+    // Made-up clients share the limit of the address that names them.
+    for number in 20..100 {
+        unpaid.add(now, sender(number), client(number), MAX_RULE_GAS);
+    }
+    assert!(unpaid.is_over_limit(now, sender(200), true, client(2)));
+    assert!(!unpaid.is_over_limit(now, sender(200), false, client(2)));
+}
