@@ -285,7 +285,7 @@ impl WalletArgs {
 }
 
 /// Reads the file of `--ca`, and warns of the certificates in it that cannot be used.
-fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
+pub fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
     let trust = Trust::from_file(file, ca_hash_in).context("--ca")?;
     for skipped in skipped_certificates(file) {
         output::note(&format!("warning: --ca cannot be used in full: {skipped}"));

@@ -15,7 +15,9 @@ mod download;
 mod fields;
 mod format;
 mod heights;
-mod old_node;
+mod history;
+mod known_fields;
+pub(crate) mod old_node;
 mod own;
 mod reader;
 mod receipts;
@@ -35,29 +37,28 @@ use std::{
     time::Duration,
 };
 
+use alloy_primitives::{Address, B256};
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::{
-    options::{self, OutputArgs, RpcTokenArgs, WalletArgs},
+    options::{self, OutputArgs, WalletArgs},
     output::{self, Usage},
 };
 use axolotl_ledger::{
     ChainSpec, TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS,
     standard_contracts::Selection,
 };
-use axolotl_service::{
-    outbound::{Outbound, ProxyUrl},
-    user_file,
-};
+use axolotl_service::user_file;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
 
 use self::{
-    accounts::{Accounts, StateFault, TemplateWriter},
+    accounts::{Accounts, Entry, StateFault, TemplateWriter},
     download::Download,
     fields::{Fields, SettingFault},
     heights::Ancestry,
-    old_node::OldNode,
+    history::Copier,
+    old_node::{ConnectionArgs, OldNode},
     report::{Reason, Report},
     translate::{Client, Translation},
 };
@@ -89,16 +90,15 @@ pub struct ImportArgs {
     /// URL of an old node, or a file with the responses to `eth_getBlockByNumber` for the last 256 blocks.
     #[arg(long, value_name = "BLOCKS", require_equals = true)]
     keep_heights: Option<Option<String>>,
+    /// Copy the old node's blocks and receipts into this directory, which then serves as HISTORY_URL in the node's place. A
+    /// later import into the same directory adds only the new blocks.
+    #[arg(long, value_name = "DIR")]
+    history: Option<PathBuf>,
     /// File with the JSON-RPC token of the old node, if it requires one.
     #[arg(long, value_name = "FILE")]
     rpc_token_file: Option<PathBuf>,
-    /// HTTP proxy for calls to the old node, such as http://NAME:PASSWORD@proxy:3128.
-    // A text, because clap would repeat an invalid value with its password.
-    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL")]
-    outbound_proxy: Option<String>,
-    /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
-    #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
-    no_proxy: Option<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
     /// New file for the template. Its directory needs room for five times the size of the template.
     #[arg(long, value_name = "TEMPLATE")]
     out: PathBuf,
@@ -130,9 +130,9 @@ pub struct ImportArgs {
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     standard_contracts: Option<Selection>,
-    /// Import a chain that has account permissioning contracts without naming a --sender. The new chain does not enforce
-    /// those contracts.
-    #[arg(long)]
+    /// Import a chain that has account permissioning contracts without --account-rules or a --sender. The new chain does not
+    /// enforce those contracts.
+    #[arg(long, conflicts_with = "account_rules")]
     ignore_permissioning: bool,
     #[command(flatten)]
     parameters: ParameterArgs,
@@ -156,6 +156,8 @@ struct Options {
     standard_contracts: Selection,
     at_block: Option<u64>,
     ignore_permissioning: bool,
+    /// The permissioning contract that the new chain goes on enforcing.
+    account_rules: Option<Address>,
     /// The last old blocks, if heights are kept.
     ancestry: Option<Ancestry>,
     /// Chain ID of the old node, if one is asked.
@@ -183,18 +185,16 @@ impl ImportArgs {
             }
             (Some(url), _) => ("--from-rpc", url),
             (None, Some(Some(url))) if url.contains("://") => ("--keep-heights", url),
+            (None, _) if self.history.is_some() => bail!(Usage(
+                "--history needs a node of the old chain; add --from-rpc, or --keep-heights=URL"
+                    .to_owned()
+            )),
             (None, _) => return Ok(None),
         };
-        let rpc_token_file = self.rpc_token_file.clone();
-        let token = RpcTokenArgs { rpc_token_file }.read()?;
-
-        let proxy = self.outbound_proxy.as_deref().map(str::parse::<ProxyUrl>);
-        let proxy = proxy
-            .transpose()
-            .map_err(|why| Usage(format!("OUTBOUND_PROXY: {why}")))?;
-        let outbound = Outbound::new(proxy, self.no_proxy.as_deref());
-
-        OldNode::connect(flag, url, token.as_ref(), &outbound, progress).map(Some)
+        let token_file = self.rpc_token_file.as_deref();
+        self.connection
+            .connect(flag, url, token_file, progress)
+            .map(Some)
     }
 
     /// Reads the blocks that `--keep-heights` names for a dump.
@@ -285,6 +285,7 @@ impl ImportArgs {
             standard_contracts: self.standard_contracts.unwrap_or_default(),
             at_block: self.at_block,
             ignore_permissioning: self.ignore_permissioning,
+            account_rules: self.parameters.account_rules(),
             ..Options::default()
         })
     }
@@ -340,7 +341,7 @@ impl<'a> Input<'a> {
 }
 
 /// Shows the next step.
-fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
+pub(crate) fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
     progress.reset();
     progress.set_length(length);
     progress.set_message(step);
@@ -367,12 +368,19 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
         "\n{}",
         args.offline.next_step(out, report.chain_id)
     ));
-    if let Some(head) = report.old_head {
-        output::note(&format!(
-            "To serve the blocks up to {}, keep a node of the old chain running, write the gateway's HISTORY_URL=URL into \
-             chain.env, and start with `--config chain.env`. `axolotl up` remembers that file, but no variables",
+    let remember = "into chain.env, and start with `--config chain.env`. `axolotl up` remembers that file, but no variables";
+    match (&report.history, report.old_head) {
+        (Some(copy), _) => output::note(&format!(
+            "To serve the old blocks, write HISTORY_URL={} {remember}. Back that directory up, and run `axolotl genesis \
+             verify` before you delete the old node",
+            copy.directory
+        )),
+        (None, Some(head)) => output::note(&format!(
+            "To serve the blocks up to {}, keep a node of the old chain running, write the gateway's HISTORY_URL=URL \
+             {remember}. With --history, the import copies those blocks instead",
             head.number
-        ));
+        )),
+        (None, None) => {}
     }
     Ok(())
 }
@@ -399,6 +407,14 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
         options.old_chain_id = Some(node.chain_id);
         options.is_rehearsal = args.chain_id.is_some_and(|id| id != node.chain_id);
     }
+    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
+    if let Some(node) = frozen {
+        node.check_synced()?;
+    }
+    let copier = node.as_ref().zip(args.history.as_deref());
+    let mut copier = copier
+        .map(|(node, directory)| Copier::open(node, directory))
+        .transpose()?;
     if let Some(dump) = &mut dump
         && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
     {
@@ -406,12 +422,14 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     }
     let scratch = out.with_file_name(".");
     let cannot_write = || format!("cannot write {}", out.display());
-    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
-    let publish = |partial: &Path, report: Report| {
+    let mut publish = |partial: &Path, mut report: Report| {
         progress.finish_and_clear();
         let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
         let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
-        if let Some((node, head)) = node.as_ref().zip(report.old_head) {
+        warnings.extend(report.unknown_settings());
+        if let Some((copier, head)) = copier.as_mut().zip(report.old_head) {
+            report.history = Some(copier.copy_up_to(head, &new_bar())?);
+        } else if let Some((node, head)) = node.as_ref().zip(report.old_head) {
             warnings.extend(receipts::check(
                 node,
                 head.number,
@@ -420,7 +438,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
         }
         // Last of all, to see the transactions that arrived during the import.
         if let Some((node, head)) = frozen.zip(report.old_head)
-            && node.check_frozen(head, &new_bar())? > 0
+            && node.check_frozen(head.number, head.hash, &new_bar())? > 0
         {
             warnings.push(format!(
                 "the old chain made empty blocks after block {}; stop its validators if they still run, or it can accept \
@@ -498,6 +516,8 @@ fn read_settings(
     probe["alloc"] = json!({});
     // Permissions need an administrator among the accounts.
     probe["axolotl"]["permissions"] = false.into();
+    // Account rules need their contract there.
+    super::parameters::set(&mut probe, super::parameters::ACCOUNT_RULES, Value::Null);
     let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
     Ok((translation, spec))
 }
@@ -563,11 +583,34 @@ fn convert(
         settings["axolotl"]["permissions"] = true.into();
         report.roles(&members);
     }
+    if settings["axolotl"]["baseFeeFloor"] == 0 {
+        report.note_free_gas();
+    }
     if dump.is_none() {
         report.differs("alloc", Reason::GenesisState);
     }
     writer.finish(&settings)?;
     Ok(report)
+}
+
+/// Visits each account of a template, and then each of its slots.
+pub(crate) fn for_each_key(
+    template: &Path,
+    progress: &ProgressBar,
+    mut visit: impl FnMut(Address, Option<B256>),
+) -> anyhow::Result<()> {
+    let mut input = Input::open(template)?;
+    let mut accounts = Accounts::new(&std::env::temp_dir());
+    let read = reader::genesis(input.text(progress), &mut accounts, false);
+    read.map_err(|error| in_file(error, Some(&input.name)))?;
+
+    accounts.for_each(|entry| {
+        match entry {
+            Entry::Account(account) => visit(account.address, None),
+            Entry::Slot(address, slot, _) => visit(address, Some(slot)),
+        }
+        Ok(())
+    })
 }
 
 fn in_file(error: anyhow::Error, name: Option<&str>) -> anyhow::Error {

@@ -6,6 +6,7 @@ pub mod import;
 mod parameters;
 mod permissions;
 mod template;
+mod verify;
 
 use std::{
     env,
@@ -52,7 +53,7 @@ use serde_json::{Value, json};
 
 pub use self::{
     alloc::AllocArgs, import::ImportArgs, parameters::ParameterArgs, permissions::PermissionArgs,
-    template::TemplateArgs,
+    template::TemplateArgs, verify::VerifyArgs,
 };
 
 /// Arguments of `axolotl genesis`.
@@ -93,11 +94,19 @@ pub enum GenesisCommand {
     /// gateway serves old blocks and receipts from its HISTORY_URL.
     #[command(after_help = "Examples:
   axolotl genesis import genesis.json --out chain.json
-  axolotl genesis import genesis.json --from-rpc http://old-node:8545 --out continued.json
+  axolotl genesis import genesis.json --from-rpc http://old-node:8545 --history /srv/history --out continued.json
   geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --out moved.json
   axolotl genesis import --chain-id 31337 --state anvil-state.json --out local.json
   axolotl up --genesis chain.json")]
     Import(Box<ImportArgs>),
+    /// Check a chain that was imported with its heights: verify the copy of the old history, and compare the old node.
+    ///
+    /// Run it before you switch clients, and again before you delete the old node. The exit code is 1 if the copy is damaged
+    /// or an answer differs.
+    #[command(after_help = "Examples:
+  axolotl genesis verify --history /srv/history --from-rpc http://old-node:8545 --genesis chain.json
+  axolotl genesis verify --history /mnt/backup/history")]
+    Verify(Box<VerifyArgs>),
     /// Summarize a genesis document.
     #[command(after_help = "Example:
   axolotl genesis show genesis.json")]
@@ -283,6 +292,7 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
         GenesisCommand::Make(args) => make(&args)?,
         GenesisCommand::Template(args) => template::run(*args)?,
         GenesisCommand::Import(args) => import::run(&args)?,
+        GenesisCommand::Verify(args) => return verify::run(&args),
         GenesisCommand::Show(args) => match read_either(&args.file, Purpose::ExistingChain)? {
             Either::Template(template) => show_template(&template, &args)?,
             Either::Genesis(spec, funds) if args.output.json => {

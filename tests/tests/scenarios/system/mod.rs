@@ -1,5 +1,6 @@
 //! The system tier: scenarios that need root, Docker or third-party programs, and the slower process clusters.
 
+mod account_rules;
 mod ansible;
 mod ansible_plan;
 mod authority_rotation;

@@ -1,6 +1,7 @@
 //! A chain moves in with its heights and its history. The old chain is one of ours, and goes on making empty blocks.
 
 mod dao;
+mod retiring;
 
 use std::{fs, slice};
 
@@ -28,10 +29,13 @@ use super::{
 };
 
 const OLD_DATA: &str = "chain/nodes/node1/data";
+const COPY: &str = "history";
 
 /// Where the import reads the state.
 pub(super) enum Source {
     Rpc,
+    /// As `Rpc`, with a copy of the blocks and receipts in place of the old node.
+    RpcWithCopy,
     Dump,
 }
 
@@ -43,6 +47,7 @@ pub(super) struct Migration {
     dao: Dao,
     /// Calls, with the old chain's answers.
     pub(super) recorded: Vec<(&'static str, Value, Value)>,
+    old_url: String,
     pub(super) history_url: String,
 }
 
@@ -71,6 +76,7 @@ impl Migration {
 
         let flags = match source {
             Source::Rpc => format!("--from-rpc {}", history.url()),
+            Source::RpcWithCopy => format!("--from-rpc {} --history {COPY}", history.url()),
             Source::Dump => {
                 old.run("down").await?;
                 old.run(&format!("snapshot dump --data-dir {OLD_DATA} state.jsonl"))
@@ -84,7 +90,11 @@ impl Migration {
         ensure!(report["state"]["root_checked"] == true, "{report}");
         let origin = number(&report["old_head"], "number")? + 1;
         fs::copy(old.path("new.json"), new.path("new.json"))?;
-        let history_url = history.url().to_owned();
+        let old_url = history.url().to_owned();
+        let history_url = report["history"]["directory"]
+            .as_str()
+            .unwrap_or(&old_url)
+            .to_owned();
         let settings = format!("{TO_DIRECTORY} SERVE_FOLLOWERS=true HISTORY_URL={history_url}");
         dao.app.rpc = new
             .up(&settings, &format!("--nodes {nodes} --genesis new.json"))
@@ -102,6 +112,7 @@ impl Migration {
             origin,
             dao,
             recorded,
+            old_url,
             history_url,
         };
         // The old node's own block at that height must not show.

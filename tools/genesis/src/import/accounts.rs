@@ -105,6 +105,8 @@ pub(super) enum StateFault {
         found: B256,
         expected: B256,
     },
+    #[error("--account-rules: the old chain has no contract at {0}; check the address")]
+    NoRules(Address),
     #[error("the account {0} appears twice")]
     AccountTwice(Address),
     #[error("{0}: the slot {1} appears twice")]
@@ -313,6 +315,7 @@ impl Accounts {
         let mut last_hashes = options.ancestry.as_ref().map(Ancestry::history_slots);
         let is_own = report.client == Some(Client::Axolotl);
         let mut system = SystemAccounts::default();
+        let mut missing_rules = options.account_rules;
         let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND] == SLOT;
         let mut next = records.next()?;
         while let Some((_, record)) = next {
@@ -333,6 +336,7 @@ impl Accounts {
                 _ => (old.nonce, old.code.clone()),
             };
             system.has_roles |= address == PERMISSIONS_ADDRESS;
+            missing_rules.take_if(|contract| *contract == address && !code.is_empty());
             let is_schedule = is_own && address == FORKS_ADDRESS;
             let seeded = last_hashes
                 .take_if(|_| address == history.address)
@@ -436,6 +440,9 @@ impl Accounts {
                 found,
                 expected: old.state_root,
             });
+        }
+        if let Some(contract) = missing_rules {
+            return Err(StateFault::NoRules(contract));
         }
         let state = &mut report.state;
         (state.accounts, state.slots) = (accounts, self.slots);

@@ -1,7 +1,8 @@
 //! Finds contracts that stop working on the new chain.
 //!
 //! Besu and GoQuorum switch permissioning on in a node's own configuration, so genesis and state show only the contracts. Their
-//! rules are arbitrary code, and cannot be turned into roles.
+//! rules are arbitrary code, and cannot be turned into roles. The new chain can go on calling one that has Besu's
+//! `transactionAllowed`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +30,7 @@ static SELECTORS: LazyLock<[(Selector, Purpose); 9]> = LazyLock::new(|| {
         // Besu and GoQuorum
         (
             "transactionAllowed(address,address,uint256,uint256,uint256,bytes)",
-            Purpose::AccountRules,
+            Purpose::CallableRules,
         ),
         (
             "connectionAllowed(bytes32,bytes32,bytes16,uint16,bytes32,bytes32,bytes16,uint16)",
@@ -63,7 +64,9 @@ static SELECTORS: LazyLock<[(Selector, Purpose); 9]> = LazyLock::new(|| {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
-    /// Decides who may send transactions.
+    /// Decides who may send transactions, by the function that the new chain can call.
+    CallableRules,
+    /// Decides the same in another way.
     AccountRules,
     /// Decides which nodes may connect.
     NodeRules,
@@ -80,7 +83,7 @@ impl AffectedContracts {
     pub(super) fn inspect(&mut self, address: Address, code: &[u8]) {
         let by_address = match address {
             _ if code.is_empty() => return,
-            ACCOUNT_INGRESS => Some(Purpose::AccountRules),
+            ACCOUNT_INGRESS => Some(Purpose::CallableRules),
             NODE_INGRESS => Some(Purpose::NodeRules),
             _ => None,
         };
@@ -108,12 +111,17 @@ impl AffectedContracts {
                     // Left from an earlier import, and without effect since.
                     _ if report.client == Some(Client::Axolotl) => continue,
                     Purpose::NodeRules => Reason::NodePermissioning,
-                    Purpose::AccountRules if options.members.senders.is_some() => {
-                        Reason::PermissioningReplaced
+                    Purpose::CallableRules | Purpose::AccountRules
+                        if options.account_rules.is_some() =>
+                    {
+                        match options.account_rules == Some(*address) {
+                            true => Reason::PermissioningKept,
+                            false => Reason::PermissioningIndirect,
+                        }
                     }
-                    Purpose::AccountRules if options.ignore_permissioning => {
-                        Reason::PermissioningIgnored
-                    }
+                    _ if options.members.senders.is_some() => Reason::PermissioningReplaced,
+                    _ if options.ignore_permissioning => Reason::PermissioningIgnored,
+                    Purpose::CallableRules => return Err(SettingFault::CallableRules(*address)),
                     Purpose::AccountRules => return Err(SettingFault::Permissioning(*address)),
                 };
                 report.differs(&format!("alloc.{address}"), reason);

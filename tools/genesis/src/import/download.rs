@@ -197,7 +197,7 @@ impl<'a> Download<'a> {
     fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
         let mut at_block = options.at_block;
         if let (None, Some(head)) = (at_block, self.directory.interrupted())
-            && self.node.has_state(head)?
+            && self.node.has_state(head.number)?
         {
             match self.check_frozen(head, options) {
                 Ok(()) => at_block = Some(head.number),
@@ -221,7 +221,10 @@ impl<'a> Download<'a> {
     fn check_frozen(&self, head: OldHead, options: &Options) -> anyhow::Result<()> {
         match options.is_rehearsal {
             true => Ok(()),
-            false => self.node.check_frozen(head, self.progress).map(drop),
+            false => self
+                .node
+                .check_frozen(head.number, head.hash, self.progress)
+                .map(drop),
         }
     }
 
@@ -318,7 +321,7 @@ impl<'a> Download<'a> {
         }
         let is_pruned = is_unsupported(&error)
             && self.node.height().is_ok_and(|height| height > head.number)
-            && self.node.has_state(head).is_ok_and(|has| !has);
+            && self.node.has_state(head.number).is_ok_and(|has| !has);
         let number = head.number;
         error.context(match is_pruned {
             true => format!(

@@ -69,6 +69,17 @@ pub(super) enum SettingFault {
     )]
     Permissioning(Address),
     #[error(
+        "{0} looks like an account permissioning contract. To keep enforcing it, pass --account-rules {0}, or the address that \
+         the old nodes are configured with. Otherwise grant roles with --administrator and --sender, or pass \
+         --ignore-permissioning if the new chain should be open"
+    )]
+    CallableRules(Address),
+    #[error(
+        "`{path}`: the old accounts belong to keys of another curve, and none could sign on the new chain, which has only \
+         secp256k1. Such a chain cannot be continued"
+    )]
+    OtherCurve { path: String },
+    #[error(
         "it has chain ID {genesis}, and the node has {node}; pass the genesis and a node of the same chain"
     )]
     OtherChain { genesis: u64, node: u64 },
@@ -120,7 +131,7 @@ impl Field {
     }
 
     /// Returns whether it is the setting with this key, or a part of it.
-    fn is_in(&self, key: &str) -> bool {
+    pub(super) fn is_in(&self, key: &str) -> bool {
         self.key
             .strip_prefix(key)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
@@ -167,10 +178,13 @@ impl Field {
 
     /// Reads an address; an empty text and the zero address stand for none.
     pub(super) fn address(&self) -> Result<Option<Address>, SettingFault> {
-        match self.value == "" {
-            true => Ok(None),
-            false => Ok(Some(self.address_of(&self.value)?).filter(|address| !address.is_zero())),
-        }
+        Ok(self.any_address()?.filter(|address| !address.is_zero()))
+    }
+
+    /// Reads an address, which may be the zero address; an empty text stands for none.
+    pub(super) fn any_address(&self) -> Result<Option<Address>, SettingFault> {
+        let is_given = self.value != "";
+        is_given.then(|| self.address_of(&self.value)).transpose()
     }
 
     pub(super) fn addresses(&self) -> Result<Vec<Address>, SettingFault> {

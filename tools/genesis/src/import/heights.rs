@@ -2,15 +2,20 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
     io::{BufRead, BufReader},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use alloy_eips::eip2935::HISTORY_SERVE_WINDOW;
 use alloy_primitives::{Address, B256, U64, U256};
 use axolotl_common::origin::MAX_ORIGIN;
 use axolotl_service::user_file;
-use serde::{Deserialize, Serialize, de::IgnoredAny};
-use serde_json::{Value, json};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{self, IgnoredAny, SeqAccess, Visitor},
+};
+use serde_json::{Value, json, value::RawValue};
 
 use super::report::{Reason, Report};
 
@@ -20,6 +25,9 @@ pub(super) const BLOCKHASH_WINDOW: u64 = 256;
 pub(super) const REORG_DEPTH: u64 = 64;
 /// GoQuorum's Raft counts nanoseconds. In that unit this is the year 1973; in seconds no clock gets there.
 const MIN_NANOSECOND_TIME: u64 = 100_000_000_000_000_000;
+
+/// The end of the year 9999, after which RFC 3339 has no form.
+const MAX_SHOWN_TIME: u64 = 253_402_300_799;
 
 /// Why the heights cannot be kept.
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +81,38 @@ pub(super) struct Withdrawal {
     pub(super) amount: U256,
 }
 
+/// Reads an array of blocks one by one. As a tree, a file would take thirty times its size.
+struct BlockList<'a>(&'a mut Vec<OldBlock>);
+
+impl<'de> Visitor<'de> for BlockList<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array of blocks")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while let Some(item) = items.next_element()? {
+            self.0
+                .push(OldBlock::of_item(item).map_err(de::Error::custom)?);
+        }
+        Ok(())
+    }
+}
+
 impl OldBlock {
+    /// Reads a block, or a JSON-RPC response with one.
+    fn of_item(json: &RawValue) -> Result<Self, serde_json::Error> {
+        #[derive(Deserialize)]
+        struct Response<'a> {
+            #[serde(borrow)]
+            result: Option<&'a RawValue>,
+        }
+
+        let block = Response::deserialize(json)?.result.unwrap_or(json);
+        Self::deserialize(block)
+    }
+
     pub(super) fn number(&self) -> u64 {
         self.number.to()
     }
@@ -86,6 +125,24 @@ pub(super) struct OldHead {
     pub(super) hash: B256,
     /// In the old chain's unit.
     timestamp: u64,
+}
+
+impl OldHead {
+    /// Returns its timestamp in seconds.
+    fn seconds(&self) -> u64 {
+        if self.timestamp >= MIN_NANOSECOND_TIME {
+            self.timestamp.div_ceil(1_000_000_000)
+        } else {
+            self.timestamp
+        }
+    }
+
+    /// Returns its time for people. A node that is cut off from its peers does not know that it is
+    /// behind, so only this can show it.
+    pub(super) fn time_text(&self) -> String {
+        let time = UNIX_EPOCH + Duration::from_secs(self.seconds().min(MAX_SHOWN_TIME));
+        humantime::format_rfc3339_seconds(time).to_string()
+    }
 }
 
 /// What a chain needs to continue after the old head.
@@ -154,15 +211,13 @@ impl Ancestry {
     pub(super) fn of_file(text: &str, at_block: Option<u64>) -> Result<Self, HeightFault> {
         let malformed = |error| HeightFault::NoBlocks(Some(error));
         let mut blocks = Vec::new();
-        for value in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
-            let items = match value.map_err(malformed)? {
-                Value::Array(items) => items,
-                item => vec![item],
-            };
-            for item in &items {
-                blocks.push(
-                    OldBlock::deserialize(item.get("result").unwrap_or(item)).map_err(malformed)?,
-                );
+        for json in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
+            let json = json.map_err(malformed)?;
+            if json.get().starts_with('[') {
+                json.deserialize_seq(BlockList(&mut blocks))
+                    .map_err(malformed)?;
+            } else {
+                blocks.push(OldBlock::of_item(json).map_err(malformed)?);
             }
         }
         let head = at_block.or(blocks.iter().map(OldBlock::number).max());
@@ -204,13 +259,9 @@ impl Ancestry {
 
     /// Makes the genesis the block after the head.
     pub(super) fn apply(&self, settings: &mut Value, report: &mut Report) {
-        let OldHead {
-            number,
-            hash,
-            mut timestamp,
-        } = self.head;
-        if timestamp >= MIN_NANOSECOND_TIME {
-            timestamp = timestamp.div_ceil(1_000_000_000);
+        let OldHead { number, hash, .. } = self.head;
+        let timestamp = self.head.seconds();
+        if timestamp != self.head.timestamp {
             report.differs("timestamp", Reason::Nanoseconds);
         }
         settings["number"] = json!(U64::from(number + 1));

@@ -1,5 +1,6 @@
-//! A blocking JSON-RPC client for a node of the old chain.
+//! A blocking JSON-RPC client for a node of the old chain. `genesis verify` asks the new chain with it too.
 
+mod connection;
 mod pacing;
 #[cfg(test)]
 mod tests;
@@ -15,13 +16,14 @@ use std::{
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::Context;
 use axolotl_client::{options::check_url, output};
-use axolotl_service::{bearer::BearerToken, outbound::Outbound};
+use axolotl_service::{bearer::BearerToken, http_client::Trust, outbound::Outbound};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
 
+pub(crate) use self::connection::ConnectionArgs;
 use self::{
     pacing::Backoff,
     transport::{Limits, Outcome, Transport},
@@ -29,7 +31,7 @@ use self::{
 pub(super) use self::{pacing::PageSize, transport::CallError};
 use super::{
     begin,
-    heights::{Ancestry, OldBlock, OldHead, oldest_readable},
+    heights::{Ancestry, OldBlock, oldest_readable},
 };
 
 /// How long a request is retried: enough for a node to restart, and for a rate limit per minute.
@@ -54,29 +56,36 @@ pub(super) enum HeadFault {
          last block, or rehearse with another --chain-id"
     )]
     NotFrozen { head: u64, later: u64 },
+    #[error(
+        "the old node is still syncing (eth_syncing){}, so transactions would be lost; let it catch up, or rehearse with \
+         another --chain-id",
+        .behind.map_or(String::new(), |blocks| format!(", and {blocks} blocks behind"))
+    )]
+    Behind { behind: Option<u64> },
 }
 
-pub(super) struct OldNode {
+pub(crate) struct OldNode {
     transport: Transport,
     runtime: Runtime,
     batch_size: Mutex<PageSize>,
     /// The bar that notes must not overwrite.
     progress: ProgressBar,
-    pub(super) chain_id: u64,
+    pub(crate) chain_id: u64,
 }
 
 impl OldNode {
     /// Connects to the URL that `flag` names.
-    pub(super) fn connect(
+    fn connect(
         flag: &str,
         url: &str,
         token: Option<&BearerToken>,
         outbound: &Outbound,
+        trust: Trust,
         progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         check_url(flag, url)?;
         let mut node = Self {
-            transport: Transport::new(url, token, outbound)?,
+            transport: Transport::new(url, token, outbound, trust)?,
             runtime: runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,
@@ -117,7 +126,7 @@ impl OldNode {
     }
 
     /// Calls a method, and retries while its failure is transient.
-    pub(super) fn get<T: DeserializeOwned>(
+    pub(crate) fn get<T: DeserializeOwned>(
         &self,
         method: &'static str,
         params: &Value,
@@ -167,7 +176,7 @@ impl OldNode {
 
     /// Calls a method with each of the parameters, in batches that are sent as their results are taken. A call that fails in
     /// its batch is repeated alone, because nodes limit the length, size and time of a batch.
-    pub(super) fn batch<T: DeserializeOwned>(
+    pub(crate) fn batch<T: DeserializeOwned>(
         &self,
         method: &'static str,
         params: impl IntoIterator<Item = Value>,
@@ -264,30 +273,77 @@ impl OldNode {
     }
 
     /// Returns whether the block is part of the node's chain.
-    pub(super) fn has(&self, number: u64, hash: B256) -> anyhow::Result<bool> {
+    pub(crate) fn has(&self, number: u64, hash: B256) -> anyhow::Result<bool> {
         let block: Option<OldBlock> = self.get(GET_BLOCK, &json!([U64::from(number), false]))?;
         Ok(block.is_some_and(|block| block.hash == hash))
     }
 
     /// Returns whether the node still serves the state of a block. After pruning, clients answer with an error or `null`.
-    pub(super) fn has_state(&self, head: OldHead) -> anyhow::Result<bool> {
-        let params = json!([Address::ZERO, U64::from(head.number)]);
+    pub(crate) fn has_state(&self, height: u64) -> anyhow::Result<bool> {
+        let params = json!([Address::ZERO, U64::from(height)]);
         match self.get::<U256>("eth_getBalance", &params) {
             Err(error) if is_unsupported(&error) => Ok(false),
             balance => balance.map(|_| true),
         }
     }
 
-    /// Checks that only empty blocks follow `head`, and returns how many.
-    pub(super) fn check_frozen(
+    /// Returns the height at which an Axolotl chain begins.
+    pub(crate) fn own_origin(&self) -> anyhow::Result<u64> {
+        #[derive(serde::Deserialize)]
+        struct Status {
+            #[serde(default)]
+            origin: u64,
+        }
+
+        Ok(self.get::<Status>("axolotl_status", &json!([]))?.origin)
+    }
+
+    /// Returns the height of the node's first block. Only an Axolotl chain begins above 0, and its
+    /// gateway may serve the blocks before that too.
+    pub(crate) fn origin(&self) -> anyhow::Result<u64> {
+        match self.blocks(0..=0).next().transpose() {
+            Err(error) if is_not_held(&error) => self.own_origin(),
+            first => first.map(|_| 0),
+        }
+    }
+
+    /// Checks that the node knows of no blocks that it lacks.
+    pub(super) fn check_synced(&self) -> anyhow::Result<()> {
+        let progress = match self.get::<Value>("eth_syncing", &json!([])) {
+            Ok(Value::Bool(false) | Value::Null) => return Ok(()),
+            Err(error) if is_unsupported(&error) => return Ok(()),
+            progress => progress?,
+        };
+        let height = |field: &str| {
+            Some(
+                serde_json::from_value::<U64>(progress.get(field)?.clone())
+                    .ok()?
+                    .to::<u64>(),
+            )
+        };
+        let heights = height("highestBlock").zip(height("currentBlock"));
+
+        // geth also reports progress while it only indexes transactions, and so does a node that
+        // has lost its validators.
+        match heights.map(|(highest, current)| highest.saturating_sub(current)) {
+            Some(0) => Ok(()),
+            behind => Err(HeadFault::Behind { behind }.into()),
+        }
+    }
+
+    /// Checks that only empty blocks follow the block `head` with this hash, and returns how many.
+    pub(crate) fn check_frozen(
         &self,
-        head: OldHead,
+        head: u64,
+        hash: B256,
         progress: &ProgressBar,
     ) -> anyhow::Result<u64> {
-        if !self.has(head.number, head.hash)? {
-            return Err(HeadFault::Reorganized(head.number).into());
+        self.check_synced()?;
+        if !self.has(head, hash)? {
+            return Err(HeadFault::Reorganized(head).into());
         }
-        let (head, last) = (head.number, self.height()?);
+
+        let last = self.height()?;
         let count = last.saturating_sub(head);
         begin(progress, "checking later blocks", count);
         for block in self.blocks(head + 1..=last) {
@@ -336,7 +392,7 @@ pub(super) fn is_outage(error: &anyhow::Error) -> bool {
 }
 
 /// Returns whether the node answered, and would give the same error again.
-pub(super) fn is_unsupported(error: &anyhow::Error) -> bool {
+pub(crate) fn is_unsupported(error: &anyhow::Error) -> bool {
     error.is::<CallError>() && !is_outage(error)
 }
 

@@ -8,7 +8,7 @@ use axolotl_ledger::Role;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{heights::OldHead, replay::Comparison, translate::Client};
+use super::{heights::OldHead, history::CopySummary, replay::Comparison, translate::Client};
 use crate::permissions::Members;
 
 /// Most entries with one reason: a dump may have it for each account.
@@ -150,7 +150,40 @@ pub(super) enum Reason {
          This cannot be changed later"
     )]
     UnprotectedTransactions,
-    #[error("Axolotl has no such setting")]
+    #[error("the new chain does the same")]
+    Same,
+    #[error(
+        "the old chain allowed more than Osaka's 16,777,216 gas in a transaction, so the new one stays on Prague, which has no \
+         such cap; --osaka-time activates Osaka with it"
+    )]
+    GasCapLifted,
+    #[error(
+        "a transaction may have the gas of a whole block under Prague, and 16,777,216 under Osaka"
+    )]
+    GasCap,
+    #[error(
+        "the old chain paid the zero address; the new one pays nobody, unless you name a --fee-recipient"
+    )]
+    ZeroBeneficiary,
+    #[error("the stack holds 1,024 items; a contract that needs more fails")]
+    StackSize,
+    #[error(
+        "gas is free on the new chain, so this has no effect; set a minimum price with --base-fee-floor"
+    )]
+    FreeGas,
+    #[error(
+        "this account permissioning contract stays in force. Its calls are now static and have 200,000 gas, so try each kind of \
+         transaction in a rehearsal"
+    )]
+    PermissioningKept,
+    #[error(
+        "this account permissioning contract is enforced only as far as that of --account-rules calls it"
+    )]
+    PermissioningIndirect,
+    #[error(
+        "the import does not know this setting, and the new chain lacks it. Look it up in the old client's manual: it may \
+         change how transactions execute"
+    )]
     Unknown,
 }
 
@@ -172,6 +205,10 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    fn is_unknown(&self) -> bool {
+        self.code == Some(Reason::Unknown)
+    }
+
     fn new(field: &str, reason: Option<Reason>) -> Self {
         Self {
             field: field.to_owned(),
@@ -236,6 +273,9 @@ pub(super) struct Report {
     /// Old transactions under the new rules, if the import replayed them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replay: Option<Comparison>,
+    /// The copy of the old blocks, if the import made one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) history: Option<CopySummary>,
     /// The oldest transaction, if the import came across it.
     #[serde(skip)]
     pub(super) first_transaction: Option<B256>,
@@ -288,6 +328,36 @@ impl Report {
         }
     }
 
+    /// Withdraws what was said about prices, since the new chain has none.
+    pub(super) fn note_free_gas(&mut self) {
+        for entry in self.differs.iter_mut().chain(&mut self.unsupported) {
+            if matches!(entry.code, Some(Reason::FeeMarket | Reason::FixedFee)) {
+                entry.code = Some(Reason::FreeGas);
+                entry.message = Some(Reason::FreeGas.to_string());
+            }
+        }
+
+        let pays_base_fees = |entry: &mut Entry| entry.code == Some(Reason::BaseFees);
+        let recipients = self.differs.extract_if(.., pays_base_fees);
+        self.mapped.extend(recipients.map(|entry| Entry {
+            code: None,
+            message: None,
+            ..entry
+        }));
+    }
+
+    /// Returns a warning if the old genesis has settings that the import does not know.
+    pub(super) fn unknown_settings(&self) -> Option<String> {
+        let unknown = self.unsupported.iter().filter(|entry| entry.is_unknown());
+        let fields: Vec<&str> = unknown.map(|entry| entry.field.as_str()).collect();
+        (!fields.is_empty()).then(|| {
+            format!(
+                "unknown settings were left out, and may change how transactions execute: {}",
+                fields.join(", ")
+            )
+        })
+    }
+
     pub(super) fn roles(&mut self, members: &Members) {
         let roles = members.roles();
         let count = |role| {
@@ -333,11 +403,23 @@ impl fmt::Display for Report {
             ),
             ("Old state root", format!("{root} ({check})")),
         ]);
-        if let Some(OldHead { number, hash, .. }) = self.old_head {
+        if let Some(head @ OldHead { number, hash, .. }) = self.old_head {
             facts.extend([
                 ("Last old block", format!("{number} ({hash})")),
+                ("Its time", head.time_text()),
                 ("Genesis block", (number + 1).to_string()),
             ]);
+        }
+        if let Some(copy) = &self.history {
+            let text = format!(
+                "blocks {} to {} in {} ({} added, {} in all)",
+                copy.first_block,
+                copy.last_block,
+                copy.directory,
+                copy.added_blocks,
+                indicatif::DecimalBytes(copy.bytes)
+            );
+            facts.push(("History", text));
         }
         if let Some(roles) = &self.roles {
             let administrators: Vec<String> = roles
@@ -362,10 +444,15 @@ impl fmt::Display for Report {
             ]);
         }
         f.write_str(&table::facts(&facts))?;
+        let (unknown, unsupported): (Vec<_>, Vec<_>) = self
+            .unsupported
+            .iter()
+            .partition(|entry| entry.is_unknown());
         for (heading, entries) in [
-            ("Mapped", &self.mapped),
-            ("Differs", &self.differs),
-            ("No counterpart", &self.unsupported),
+            ("Mapped", self.mapped.iter().collect()),
+            ("Differs", self.differs.iter().collect()),
+            ("No counterpart", unsupported),
+            ("Unknown", unknown),
         ] {
             if !entries.is_empty() {
                 writeln!(f, "\n{heading}:")?;

@@ -1,3 +1,5 @@
+mod settings;
+
 use std::collections::BTreeMap;
 
 use alloy_primitives::{Address, B256, U256, hex, keccak256};

@@ -24,11 +24,8 @@ pub(super) fn drop_unreached(
     now: u64,
     report: &mut Report,
 ) -> Result<(), SettingFault> {
-    let first_time = fields.iter().filter_map(fork_time).min();
-    let is_by_time = |field: &Field| {
-        first_time.is_some_and(|time| field.from_block >= time)
-            && BESU_LISTS.iter().any(|list| field.key.starts_with(*list))
-    };
+    let first_time = first_fork_time(fields);
+    let is_by_time = |field: &Field| follows_fork_by_time(field, first_time);
     for field in fields.take_all(|field| !is_by_time(field) && field.from_block > head) {
         report.unsupported(&field.path, Reason::NotReached);
     }
@@ -41,7 +38,9 @@ pub(super) fn drop_unreached(
         .filter(|field| is_by_time(field) && !field.key.contains("validator"))
     {
         let transition = field.path.split_inclusive(']').next().unwrap_or_default();
-        if field.from_block >= EARLIEST_TIMESTAMP {
+        // Who is paid, and how much, is a part of the fork's rules, so every release reads a time.
+        let is_about_payment = field.is("miningbeneficiary") || field.is("blockreward");
+        if field.from_block >= EARLIEST_TIMESTAMP || is_about_payment {
             report.differs(transition, Reason::PastTransition);
         } else if field.from_block > head {
             let path = transition.to_owned();
@@ -49,6 +48,17 @@ pub(super) fn drop_unreached(
         }
     }
     Ok(())
+}
+
+/// Returns the time of the first fork that has one.
+pub(super) fn first_fork_time(fields: &Fields) -> Option<u64> {
+    fields.iter().filter_map(fork_time).min()
+}
+
+/// Returns whether a setting is in a transition of Besu whose `block` is a timestamp.
+pub(super) fn follows_fork_by_time(field: &Field, first_fork_time: Option<u64>) -> bool {
+    first_fork_time.is_some_and(|time| field.from_block >= time)
+        && BESU_LISTS.iter().any(|list| field.key.starts_with(*list))
 }
 
 /// Returns the time of a fork such as `config.shanghaiTime`.

@@ -12,7 +12,7 @@ use axolotl_common::{
     },
     limits::{
         BlockLimits, DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, MAX_CODE_BYTES_RANGE,
-        MAX_TRANSACTION_BYTES_RANGE,
+        MAX_TRANSACTION_BYTES_RANGE, TRANSACTION_GAS_CAP,
     },
 };
 use axolotl_ledger::is_restriction;
@@ -24,7 +24,7 @@ use super::{
     Options,
     allow_lists::AllowLists,
     fields::{Field, Fields, SettingFault},
-    format,
+    format, known_fields,
     report::{Reason, Report},
     transitions,
 };
@@ -58,41 +58,6 @@ pub(super) const HEADER: [&str; 12] = [
     ".parenthash",
     ".stateroot",
     ".timestamp",
-];
-/// Why a setting has no counterpart, by a part of its key. The first match counts.
-const LEFT_OVER: [(&[&str], Reason); 3] = [
-    (
-        &[
-            "bridge",
-            "precompile",
-            "minterconfig",
-            "managerconfig",
-            "warpconfig",
-            "tokenconfig",
-        ],
-        Reason::Precompile,
-    ),
-    (
-        &["feeconfig", "basefee", "burncontract", "gasprice"],
-        Reason::FeeMarket,
-    ),
-    (
-        &[
-            ".blockchain.",
-            ".bootnodes",
-            ".clique",
-            ".discovery",
-            ".engine.",
-            ".ethash",
-            ".extradata",
-            ".ibft",
-            ".istanbul.",
-            ".qbft",
-            ".terminaltotaldifficulty",
-            ".transitions.",
-        ],
-        Reason::Consensus,
-    ),
 ];
 
 /// The client that a genesis was written for.
@@ -286,9 +251,8 @@ impl Translator {
         if let Some(id) = self.take(&["params.chainid", "config.chainid"]) {
             self.set(&id, "config.chainId", id.number()?.into(), None);
         }
-        if let Some(time) = self.take(&["config.osakatime"]) {
-            self.set(&time, "config.osakaTime", time.number()?.into(), None);
-        }
+        self.curve()?;
+        self.osaka()?;
         self.gas_limit(client)?;
         self.base_fee()?;
         self.block_period(client)?;
@@ -313,6 +277,41 @@ impl Translator {
         let allow_lists = AllowLists::take(&mut self.fields, &mut self.report)?;
         self.left_over(&options.members)?;
         Ok(allow_lists)
+    }
+
+    /// Refuses Besu's other curve.
+    fn curve(&mut self) -> Result<(), SettingFault> {
+        for curve in self.fields.take_all(|field| field.is("eccurve")) {
+            let name = curve.value.as_str().unwrap_or_default();
+            if !name.trim().eq_ignore_ascii_case("secp256k1") {
+                return Err(SettingFault::OtherCurve { path: curve.path });
+            }
+            self.report.unsupported(&curve.path, Reason::Same);
+        }
+        Ok(())
+    }
+
+    /// Copies the time of Osaka, unless the old chain had lifted that fork's cap on the gas of a
+    /// transaction. Its applications may rely on that, and only Prague has no cap here.
+    fn osaka(&mut self) -> Result<(), SettingFault> {
+        let mut is_cap_lifted = false;
+        if let Some(cap) = self.take(&["pertxgaslimit"]) {
+            let gas = cap.amount()?.saturating_to::<u64>();
+            is_cap_lifted = gas == 0 || gas > TRANSACTION_GAS_CAP;
+            let reason = if is_cap_lifted {
+                Reason::GasCapLifted
+            } else {
+                Reason::GasCap
+            };
+            self.report.differs(&cap.path, reason);
+        }
+
+        match self.take(&["config.osakatime"]) {
+            Some(time) if is_cap_lifted => self.report.differs(&time.path, Reason::GasCapLifted),
+            Some(time) => self.set(&time, "config.osakaTime", time.number()?.into(), None),
+            None => {}
+        }
+        Ok(())
     }
 
     /// Takes out the settings that were not in force at this block of the old chain.
@@ -612,6 +611,11 @@ impl Translator {
             let why = (has_fees && field.is("miningbeneficiary")).then_some(Reason::BaseFees);
             match &recipient {
                 Some(address) => self.set(&field, RECIPIENT, address.clone(), why),
+                None if self.report.client == Some(Client::Besu)
+                    && field.any_address()?.is_some() =>
+                {
+                    self.report.differs(&field.path, Reason::ZeroBeneficiary);
+                }
                 None => self.report.unsupported(&field.path, Reason::Unset),
             }
         }
@@ -642,15 +646,6 @@ impl Translator {
             let Field {
                 path, key, value, ..
             } = &field;
-            let has_part = |parts: &[&str]| parts.iter().any(|part| key.contains(part));
-            let is_fork = key.starts_with(".params.forks")
-                || key.starts_with(".config.blobschedule")
-                || key.strip_prefix(".config.").is_some_and(|name| {
-                    !name.contains('.')
-                        && ["block", "time", "timestamp", "hash"]
-                            .iter()
-                            .any(|end| name.ends_with(end))
-                });
             if is_restriction(key, value) && !key.starts_with(".params.bridge") {
                 let list = if field.restricts_deployers() {
                     &granted.deployers
@@ -661,16 +656,12 @@ impl Translator {
                     return Err(SettingFault::restriction(&field));
                 }
                 self.report.differs(path, Reason::Restriction);
-            } else if has_part(&["privacy", ".ismps", ".mpsblock"]) {
-                self.report.unsupported(path, Reason::Privacy);
-            } else if is_fork {
-                self.report.differs(path, Reason::Forks);
-            } else if let Some((_, reason)) = LEFT_OVER.iter().find(|(parts, _)| has_part(parts)) {
-                self.report.unsupported(path, *reason);
-            } else if HEADER.contains(&key.as_str()) {
-                self.report.unsupported(path, Reason::Header);
-            } else {
-                self.report.unsupported(path, Reason::Unknown);
+                continue;
+            }
+
+            match known_fields::reason_for(&field) {
+                reason @ (Reason::Forks | Reason::StackSize) => self.report.differs(path, reason),
+                reason => self.report.unsupported(path, reason),
             }
         }
         Ok(())

@@ -61,7 +61,11 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     let bring_back = RecoveryAdvice::BringBack {
         platform: state.rules.platform,
     };
-    let general_codes = [OWNERS_MISSING, bring_back.code(), RecoveryAdvice::AddNodes.code()];
+    let general_codes = [
+        OWNERS_MISSING,
+        bring_back.code(),
+        RecoveryAdvice::AddNodes.code(),
+    ];
     let is_specific = |advice: &Notice| !general_codes.contains(&advice.code.as_str());
 
     let inhibitor = deployment.permits.inhibitors().iter().find(|inhibitor| {

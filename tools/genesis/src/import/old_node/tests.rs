@@ -57,6 +57,7 @@ fn connect(url: &str) -> anyhow::Result<OldNode> {
         url,
         None,
         &Outbound::default(),
+        Trust::System,
         &ProgressBar::hidden(),
     )
 }

@@ -24,6 +24,9 @@ use serde_json::{Value, json, value::RawValue};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 4;
+
+const OTHER_CA: &str =
+    "its certificate comes from a CA that is not trusted here; name that CA with CA_FILE";
 /// Most of an error page that is read; a JSON-RPC error fits.
 const MAX_ERROR_BYTES: usize = 16 << 10;
 /// geth's code for a call that exceeds its timeout.
@@ -168,6 +171,7 @@ impl Transport {
         url: &str,
         token: Option<&BearerToken>,
         outbound: &Outbound,
+        trust: Trust,
     ) -> anyhow::Result<Self> {
         let route = outbound.route(&url.parse()?);
         let secrets = route.secrets();
@@ -179,7 +183,7 @@ impl Transport {
             _ => attempt.stop(),
         });
         let http = outbound
-            .apply(http_client::trusting(Trust::System))?
+            .apply(http_client::trusting(trust))?
             .default_headers(HeaderMap::from_iter(
                 authorization.map(|value| (AUTHORIZATION, value)),
             ))
@@ -293,7 +297,11 @@ impl Transport {
     fn failure(&self, error: reqwest::Error) -> CallError {
         let url = url_secrets::shown(self.url.as_str());
         let (is_tls, is_connect) = (ServerFault::behind(&error).is_some(), error.is_connect());
-        let diagnosis = http_client::diagnose(&error);
+        let diagnosis = match ServerFault::behind(&error) {
+            // The usual advice names a join token, which only a registry has.
+            Some(ServerFault::OtherCa) => Some(OTHER_CA.to_owned()),
+            _ => http_client::diagnose(&error),
+        };
         let error = error.without_url();
         let cause = diagnosis.unwrap_or_else(|| http::cause(&error));
         let why = self.route.explain(&error, cause);

@@ -88,6 +88,7 @@ impl Env {
         cfg.limit_contract_initcode_size = Some(MAX_INITCODE_SIZE);
         // The old chain has accepted these transactions.
         cfg.tx_chain_id_check = false;
+        cfg.tx_gas_limit_cap = Some(u64::MAX);
         (cfg.disable_eip3607, cfg.disable_block_gas_limit) = (true, true);
         let excess = block.excess_blob_gas.unwrap_or_default().to::<u64>();
         let block = BlockEnv {

@@ -16,7 +16,7 @@ use revm::primitives::{eip170::MAX_CODE_SIZE, hardfork::SpecId};
 use super::{ReplayFault, block::FullBlock};
 use crate::import::{
     fields::{Field, Fields},
-    transitions::EARLIEST_TIMESTAMP,
+    transitions::{EARLIEST_TIMESTAMP, first_fork_time, follows_fork_by_time},
     translate::Client,
 };
 
@@ -55,13 +55,20 @@ enum Engine {
 }
 
 /// The values of a setting, each with the height or the time from which it applies. The last one that is reached counts.
-struct Schedule<T>(Vec<(u64, T)>);
+struct Schedule<T>(Vec<(Start, T)>);
+
+/// The block from which a value applies.
+#[derive(Clone, Copy)]
+enum Start {
+    Height(u64),
+    Time(u64),
+}
 
 impl<T: Copy> Schedule<T> {
     fn at(&self, block: &FullBlock) -> Option<T> {
-        let is_reached = |from: u64| match from >= EARLIEST_TIMESTAMP {
-            true => block.timestamp.to::<u64>() >= from,
-            false => block.number() >= from,
+        let is_reached = |start: Start| match start {
+            Start::Height(height) => block.number() >= height,
+            Start::Time(time) => block.timestamp.to::<u64>() >= time,
         };
         let mut newest_first = self.0.iter().rev();
         newest_first.find_map(|(from, value)| is_reached(*from).then_some(*value))
@@ -132,6 +139,7 @@ impl Rules {
         };
         // A chain of Besu that moves from IBFT to QBFT has the settings of both.
         let qbft_start = number("qbft.startblock").unwrap_or(0);
+        let first_time = first_fork_time(fields);
         let named = |names: &[&str]| {
             let start = |field: &Field| match field.key.as_str() {
                 ".config.maxcodesize" => number("maxcodesizechangeblock").unwrap_or(0),
@@ -143,9 +151,13 @@ impl Rules {
                 .flat_map(|name| fields.iter().filter(move |field| field.is(name)));
             let mut all = Vec::from_iter(all.map(|field| (start(field), field)));
             all.sort_by_key(|(from, field)| (*from, field.key.contains(".transitions.")));
-            all.into_iter()
+            all.into_iter().map(move |(from, field)| {
+                let is_time = from >= EARLIEST_TIMESTAMP || follows_fork_by_time(field, first_time);
+                let start = if is_time { Start::Time } else { Start::Height };
+                (start(from), field)
+            })
         };
-        let code_bytes = |(from, field): (u64, &Field)| {
+        let code_bytes = |(from, field): (Start, &Field)| {
             let size = usize::try_from(field.number().ok()?)
                 .ok()
                 .filter(|size| *size > 0)?;
@@ -171,6 +183,8 @@ impl Rules {
                     .to_lowercase()
                     .starts_with("validator")
                     .then_some((from, None)),
+                // Besu pays the zero address too. GoQuorum takes it for none.
+                false if client == Client::Besu => Some((from, field.any_address().ok()?)),
                 false => Some((from, field.address().ok()?)),
             },
         );

@@ -70,6 +70,10 @@ pub(in crate::import) struct Node {
     pub(in crate::import) statuses: Vec<u16>,
     /// Blocks with their transactions, in place of the made-up ones. Such a node has only the default APIs.
     pub(in crate::import) recorded: Vec<Value>,
+    /// The receipts of those blocks, by height, if they were recorded too.
+    pub(in crate::import) receipts: Vec<Vec<Value>>,
+    /// The result of `eth_syncing`.
+    pub(in crate::import) syncing: Value,
     /// Heights of the blocks that were read with their transactions.
     pub(in crate::import) read_in_full: Vec<u64>,
     /// The head, and its state, once a block was read with its transactions.
@@ -202,6 +206,14 @@ impl Node {
         Some(match (method, self.kind) {
             ("eth_chainId", _) => json!(U64::from(4242)),
             ("eth_blockNumber", _) => json!(U64::from(self.head)),
+            ("eth_syncing", _) => self.syncing.clone(),
+            ("eth_getBlockReceipts", Kind::Geth) => json!(self.receipts.get(number() as usize)?),
+            ("eth_getTransactionReceipt", _) if !self.receipts.is_empty() => {
+                let mut indexed = self.receipts[self.oldest_indexed as usize..]
+                    .iter()
+                    .flatten();
+                json!(indexed.find(|receipt| receipt["transactionHash"] == params[0]))
+            }
             _ if !self.recorded.is_empty() && !method.starts_with("eth_") => return None,
             ("eth_getBlockByNumber", _) if number() > self.head => Value::Null,
             ("eth_getBlockByNumber", _) => {
@@ -377,6 +389,8 @@ impl Site {
             oldest_state: 0,
             statuses: Vec::new(),
             recorded: Vec::new(),
+            receipts: Vec::new(),
+            syncing: json!(false),
             read_in_full: Vec::new(),
             moves_to: None,
             max_slots: usize::MAX,

@@ -77,6 +77,38 @@ fn besu() {
 }
 
 #[test]
+fn besu_pays_the_zero_address_and_reads_a_transition_after_shanghai_as_a_time() {
+    let zero = rules(json!({ "qbft": { "miningbeneficiary": Address::ZERO } }));
+    assert_eq!(at(&zero, 1).coinbase, Address::ZERO);
+
+    for (shanghai, paid) in [(json!(0), TREASURY), (Value::Null, MINER)] {
+        let transition = json!({ "block": 500, "miningbeneficiary": TREASURY });
+        let besu = rules(
+            json!({ "shanghaiTime": shanghai, "qbft": {}, "transitions": { "qbft": [transition] } }),
+        );
+        assert_eq!(at(&besu, 1).coinbase, paid, "{shanghai}");
+    }
+}
+
+#[test]
+fn a_transaction_above_the_cap_of_osaka_is_executed() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = Store::create(&directory.path().join("replay")).unwrap();
+    let mut state = store.state().unwrap();
+    let besu = rules(json!({ "osakaTime": 0, "qbft": { "pertxgaslimit": 0 } }));
+
+    let transfer = json!([{ "hash": B256::ZERO, "from": SENDER, "to": MINER, "nonce": "0x0", "gas": "0x2000000" }]);
+    let header = Header {
+        gas_used: 21_000,
+        ..header(1)
+    };
+    Executor::new(besu, 10, Position::new(B256::ZERO))
+        .execute(&mut state, &block(&header, transfer))
+        .unwrap();
+    assert_eq!(state.account(SENDER).unwrap().unwrap().nonce, 1);
+}
+
+#[test]
 fn goquorum() {
     let qbft = rules(json!({
         "isQuorum": true, "istanbulBlock": 0, "londonBlock": 0,

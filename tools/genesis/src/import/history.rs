@@ -1,0 +1,303 @@
+//! `--history`: copies the old blocks and receipts, so that the old node can be switched off.
+//!
+//! The copy grows from its last block, so a rehearsal does the bulk, and the import during the
+//! freeze adds only the blocks since then.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    ops::RangeInclusive,
+    path::{self, Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use alloy_primitives::{B256, U64};
+use anyhow::Context;
+use axolotl_old_chain::{CopyError, CopyWriter, ProofFault, ProvenBlock, check_block_hash};
+use indicatif::ProgressBar;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::{
+    begin,
+    heights::{OldHead, REORG_DEPTH},
+    old_node::{HeadFault, OldNode, is_unsupported},
+};
+
+/// Most work that an interruption loses.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Blocks and transactions from which a group is complete. The receipts of a group are fetched
+/// together, and its blocks are in memory until then.
+const GROUP_BLOCKS: usize = 1_024;
+const GROUP_TRANSACTIONS: usize = 1_024;
+
+const BLOCK_RECEIPTS: &str = "eth_getBlockReceipts";
+
+/// A result of `eth_getBlockByNumber`, with every field.
+type Block = Map<String, Value>;
+
+/// Why the old blocks cannot be copied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HistoryFault {
+    #[error(
+        "old block {number} cannot be proven: {fault}. Only chains of QBFT, IBFT, Clique and Axolotl can be copied. For \
+         another engine, omit --history, and keep an old node as HISTORY_URL"
+    )]
+    OtherEngine { number: u64, fault: ProofFault },
+    #[error(
+        "the node's answers for block {number} are not that block: {fault}. Its database may be damaged, or a proxy alters \
+         its answers; run the command again with another node"
+    )]
+    Altered { number: u64, fault: ProofFault },
+    #[error(
+        "the node has no receipt for transaction {hash} of block {number}; restart it with --txlookuplimit 0 (GoQuorum, geth \
+         before 1.13) or --history.transactions 0, let it finish indexing, and run the command again"
+    )]
+    NoReceipt { number: u64, hash: B256 },
+    #[error(
+        "{} has the blocks of another chain, and stays as it is; name another directory, or a node of that chain",
+        .0.display()
+    )]
+    OtherChain(PathBuf),
+}
+
+/// What a copy has, for the report.
+#[derive(Debug, Serialize)]
+pub(super) struct CopySummary {
+    pub(super) directory: String,
+    pub(super) first_block: u64,
+    pub(super) last_block: u64,
+    /// Blocks that this run has added.
+    pub(super) added_blocks: u64,
+    pub(super) bytes: u64,
+}
+
+/// Extends the copy in a directory with the blocks of a node.
+pub(super) struct Copier<'a> {
+    node: &'a OldNode,
+    directory: PathBuf,
+    writer: CopyWriter,
+    /// Whether `eth_getBlockReceipts` is worth a try. GoQuorum and older releases lack it.
+    has_block_receipts: bool,
+}
+
+impl<'a> Copier<'a> {
+    /// Opens or creates the copy. What can be checked without copying is checked now, since the
+    /// download of the state comes first, and may take hours.
+    pub(super) fn open(node: &'a OldNode, directory: &Path) -> anyhow::Result<Self> {
+        let number = node.height()?;
+        let head: Value = node.get("eth_getBlockByNumber", &json!([U64::from(number), false]))?;
+        check_block_hash(&head).map_err(|fault| HistoryFault::OtherEngine { number, fault })?;
+
+        let copier = Self {
+            node,
+            directory: path::absolute(directory)?,
+            writer: CopyWriter::open(directory, node.chain_id)?,
+            has_block_receipts: true,
+        };
+        copier.common_height(number)?;
+        Ok(copier)
+    }
+
+    /// Copies the blocks up to the one that the new chain continues.
+    pub(super) fn copy_up_to(
+        &mut self,
+        head: OldHead,
+        progress: &ProgressBar,
+    ) -> anyhow::Result<CopySummary> {
+        if let Some(common) = self.common_height(head.number)? {
+            self.writer.rewind(common)?;
+        }
+        let next = match self.writer.next_height() {
+            Some(next) => next,
+            None => self.node.origin()?,
+        };
+        let added_blocks = (head.number + 1).saturating_sub(next);
+
+        // The blocks before a failure are proven, so they are kept for the next run.
+        begin(progress, "copying blocks", added_blocks);
+        let appended = self.append(next..=head.number, progress);
+        let committed = self.writer.commit();
+        appended.context("cannot copy the old blocks")?;
+        committed?;
+
+        // Each block has the hash that its child names, so this proves them all.
+        let copy = self.writer.committed();
+        if copy.hash_at(head.number)? != head.hash {
+            return Err(HeadFault::Reorganized(head.number).into());
+        }
+        let heights = copy.heights().ok_or(CopyError::Lacks(head.number))?;
+        Ok(CopySummary {
+            directory: self.directory.display().to_string(),
+            first_block: *heights.start(),
+            last_block: *heights.end(),
+            added_blocks,
+            bytes: copy.bytes(),
+        })
+    }
+
+    /// Compares the copy with the node's chain up to `head`. Returns a height up to which they
+    /// agree if a reorganization has replaced later blocks, and `None` if there is nothing to undo.
+    fn common_height(&self, head: u64) -> anyhow::Result<Option<u64>> {
+        let copy = self.writer.committed();
+        let Some(heights) = copy.heights() else {
+            return Ok(None);
+        };
+        let agrees_at = |height| {
+            let is_comparable = heights.contains(&height) && height <= head;
+            anyhow::Ok(is_comparable && self.node.has(height, copy.hash_at(height)?)?)
+        };
+
+        let is_same_id = copy.chain_id() == self.node.chain_id;
+        if is_same_id && agrees_at(head.min(*heights.end()))? {
+            return Ok(None);
+        }
+
+        // Anything deeper than a reorganization may be the last copy of another chain.
+        let settled = heights
+            .end()
+            .saturating_sub(REORG_DEPTH)
+            .max(*heights.start());
+        if is_same_id && agrees_at(settled)? {
+            return Ok(Some(settled));
+        }
+        Err(HistoryFault::OtherChain(self.directory.clone()).into())
+    }
+
+    fn append(
+        &mut self,
+        heights: RangeInclusive<u64>,
+        progress: &ProgressBar,
+    ) -> anyhow::Result<()> {
+        let node = self.node;
+        let mut blocks = heights
+            .clone()
+            .zip(node.blocks_as(heights, true, number_of));
+        let mut committed_at = Instant::now();
+
+        loop {
+            let group = next_group(&mut blocks)?;
+            if group.is_empty() {
+                return Ok(());
+            }
+
+            let receipts = self.receipts_of(&group)?;
+            for (fetched, receipts) in group.into_iter().zip(receipts) {
+                self.writer.append(fetched.prove(receipts)?)?;
+                progress.inc(1);
+            }
+
+            if committed_at.elapsed() >= COMMIT_INTERVAL {
+                self.writer.commit()?;
+                committed_at = Instant::now();
+            }
+        }
+    }
+
+    /// Returns the receipts of each block of a group.
+    fn receipts_of(&mut self, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
+        if self.has_block_receipts {
+            match receipts_by_block(self.node, group) {
+                Err(error) if is_unsupported(&error) => self.has_block_receipts = false,
+                outcome => return outcome,
+            }
+        }
+        receipts_by_hash(self.node, group)
+    }
+}
+
+/// A block whose receipts are still to come.
+struct Fetched {
+    number: u64,
+    block: Block,
+    transaction_hashes: Vec<B256>,
+}
+
+impl Fetched {
+    fn new(number: u64, block: Block) -> Result<Self, HistoryFault> {
+        #[derive(Deserialize)]
+        struct Transaction {
+            hash: B256,
+        }
+
+        let listed = block.get("transactions").unwrap_or(&Value::Null);
+        let transactions = Vec::<Transaction>::deserialize(listed).map_err(|error| {
+            let fault = error.into();
+            HistoryFault::OtherEngine { number, fault }
+        })?;
+        Ok(Self {
+            number,
+            block,
+            transaction_hashes: transactions.iter().map(|tx| tx.hash).collect(),
+        })
+    }
+
+    /// The newest block has had its hash, so the engine is known. A header that lacks its own is
+    /// therefore wrong, unless the chain began with another engine.
+    fn prove(self, receipts: Vec<Value>) -> Result<ProvenBlock, HistoryFault> {
+        let number = self.number;
+        ProvenBlock::new(self.block, receipts).map_err(|fault| match fault {
+            ProofFault::Uncles | ProofFault::TransactionType(_) => {
+                HistoryFault::OtherEngine { number, fault }
+            }
+            _ => HistoryFault::Altered { number, fault },
+        })
+    }
+}
+
+fn number_of(block: &Block) -> u64 {
+    let number = block
+        .get("number")
+        .and_then(|number| U64::deserialize(number).ok());
+    number.map_or(u64::MAX, |number| number.to())
+}
+
+fn next_group(
+    blocks: &mut impl Iterator<Item = (u64, anyhow::Result<Block>)>,
+) -> anyhow::Result<Vec<Fetched>> {
+    let mut group = Vec::new();
+    let mut transactions = 0;
+    while group.len() < GROUP_BLOCKS
+        && transactions < GROUP_TRANSACTIONS
+        && let Some((number, block)) = blocks.next()
+    {
+        let fetched = Fetched::new(number, block?)?;
+        transactions += fetched.transaction_hashes.len();
+        group.push(fetched);
+    }
+    Ok(group)
+}
+
+fn receipts_by_block(node: &OldNode, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
+    let is_busy = |fetched: &Fetched| !fetched.transaction_hashes.is_empty();
+    let busy = group.iter().filter(|fetched| is_busy(fetched));
+    let mut answers = node.batch(
+        BLOCK_RECEIPTS,
+        busy.map(|fetched| json!([U64::from(fetched.number)])),
+    );
+
+    let of_block = |fetched| {
+        let answer = is_busy(fetched).then(|| answers.next()).flatten();
+        answer.unwrap_or_else(|| Ok(Vec::new()))
+    };
+    group.iter().map(of_block).collect()
+}
+
+fn receipts_by_hash(node: &OldNode, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
+    let hashes = group.iter().flat_map(|fetched| &fetched.transaction_hashes);
+    let params = hashes.map(|hash| json!([hash]));
+    let mut answers = node.batch::<Option<Value>>("eth_getTransactionReceipt", params);
+
+    let mut all = Vec::new();
+    for fetched in group {
+        let number = fetched.number;
+        let mut receipts = Vec::new();
+        for (&hash, answer) in fetched.transaction_hashes.iter().zip(&mut answers) {
+            receipts.push(answer?.ok_or(HistoryFault::NoReceipt { number, hash })?);
+        }
+        all.push(receipts);
+    }
+    Ok(all)
+}

@@ -1,0 +1,112 @@
+//! Why a setting that was not translated has no counterpart.
+//!
+//! A setting counts as harmless only if its own name is listed here. Its place proves nothing: Besu
+//! keeps a cap on the gas of transactions among the settings of its consensus engine.
+
+use super::{fields::Field, report::Reason, translate::HEADER};
+
+/// Forks of geth, GoQuorum, Besu and Subnet-EVM up to Osaka, without the ending of their field.
+const FORKS: &str = "arrowglacier berlin bpo1 bpo2 bpo3 bpo4 bpo5 byzantium cancun catalyst constantinople \
+    constantinoplefix daofork durango eip150 eip155 eip158 etna grayglacier homestead istanbul london \
+    maxcodesizechange mergenetsplit muirglacier osaka petersburg prague qip714 shanghai subnetevm yolov3";
+
+/// The endings of those fields.
+const FORK_ENDINGS: [&str; 5] = ["block", "time", "timestamp", "hash", "support"];
+
+/// The further forks of Polygon Edge.
+const EDGE_FORKS: &str = "governance londonfix quorumcalcalignment txhashwithtype";
+
+/// Sections whose settings are all about nodes, validators or the merge.
+const NODE_SECTIONS: [&str; 8] = [
+    ".blockchain",
+    ".bootnodes",
+    ".config.checkpoint",
+    ".config.discovery",
+    ".extradata",
+    ".params.engine.polybft.initialvalidatorset",
+    ".config.terminaltotaldifficulty",
+    ".config.terminaltotaldifficultypassed",
+];
+
+/// Parts of the keys of consensus engines and their transitions.
+const ENGINE_SECTIONS: [&str; 7] = [
+    ".clique",
+    ".engine.",
+    ".ethash",
+    ".ibft",
+    ".istanbul",
+    ".qbft",
+    ".transitions.",
+];
+
+/// Settings in those sections that concern only the agreement on blocks, and the sections' own
+/// names, which stand for an empty one.
+const CONSENSUS: &str = "2fplus1enabled algorithm allowedfutureblocktime blocktimedrift blocktrackerpollinterval \
+    ceil2nby3block clique dev duplicatemessagelimit epoch epochlength epochsize ethash fixeddifficulty \
+    futuremessageslimit futuremessagesmaxdistance gossipedhistorylimit ibft ibft2 istanbul maxrequesttimeoutseconds \
+    maxvalidatorcount maxvalidatorsetsize messagequeuelimit minvalidatorcount minvalidatorsetsize policy polybft qbft \
+    requesttimeoutseconds sprintsize testqbftblock type validator_type validatorcontractaddress validators \
+    validatorselectionmode";
+
+/// Settings of fee markets.
+const FEES: &str = "basefee basefeechangedenom basefeechangedenominator basefeeem basefeepergas blockgascoststep \
+    burncontractdestinationaddress enablegaspriceblock gaspriceenabled maxblockgascost minbasefee minblockgascost targetgas";
+
+/// Parts of the keys of precompiles and bridges. Their reason is a warning, so a part is enough.
+const PRECOMPILES: [&str; 6] = [
+    "bridge",
+    "precompile",
+    "minterconfig",
+    "managerconfig",
+    "warpconfig",
+    "tokenconfig",
+];
+
+/// The same for private transactions.
+const PRIVACY: [&str; 3] = ["privacy", ".ismps", ".mpsblock"];
+
+fn is_listed(list: &str, name: &str) -> bool {
+    list.split_whitespace().any(|listed| listed == name)
+}
+
+fn is_fork(key: &str) -> bool {
+    if let Some(below) = key.strip_prefix(".params.forks.") {
+        let fork = below.strip_suffix(".block").unwrap_or(below);
+        return is_listed(FORKS, fork) || is_listed(EDGE_FORKS, fork);
+    }
+    let Some(name) = key.strip_prefix(".config.") else {
+        return key == ".params.forks";
+    };
+
+    let mut forks = FORK_ENDINGS
+        .iter()
+        .filter_map(|ending| name.strip_suffix(ending));
+    name.starts_with("blobschedule") || forks.any(|fork| is_listed(FORKS, fork))
+}
+
+/// Returns why a setting has no counterpart; [`Reason::Unknown`] if that is not known.
+pub(super) fn reason_for(field: &Field) -> Reason {
+    let key = field.key.as_str();
+    let name = key.rsplit('.').next().unwrap_or(key);
+    let has_part = |parts: &[&str]| parts.iter().any(|part| key.contains(part));
+
+    if has_part(&PRIVACY) {
+        Reason::Privacy
+    } else if is_fork(key) {
+        Reason::Forks
+    } else if has_part(&PRECOMPILES) {
+        Reason::Precompile
+    } else if is_listed(FEES, name) || field.is_in(".params.burncontract") {
+        Reason::FeeMarket
+    } else if NODE_SECTIONS.iter().any(|section| field.is_in(section))
+        || (has_part(&ENGINE_SECTIONS) && is_listed(CONSENSUS, name))
+    {
+        Reason::Consensus
+    } else if HEADER.contains(&key) {
+        Reason::Header
+    } else if key == ".config.evmstacksize" {
+        Reason::StackSize
+    } else {
+        Reason::Unknown
+    }
+}

@@ -1,0 +1,71 @@
+//! The flags that say how the old node is reached.
+
+use std::path::{Path, PathBuf};
+
+use axolotl_client::{
+    options::{RpcTokenArgs, read_ca_file},
+    output::Usage,
+};
+use axolotl_service::{
+    http_client::Trust,
+    outbound::{Outbound, ProxyUrl},
+};
+use clap::Args;
+use indicatif::ProgressBar;
+
+use super::OldNode;
+
+/// How the old node is reached.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct ConnectionArgs {
+    /// HTTP proxy for calls to the old node, such as http://NAME:PASSWORD@proxy:3128.
+    // A text, because clap would repeat an invalid value with its password.
+    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL")]
+    outbound_proxy: Option<String>,
+    /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
+    #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
+    no_proxy: Option<String>,
+    /// For HTTPS: CA bundle (PEM) that is trusted beside the system's CAs.
+    // A text, because an empty variable stands for none, and clap refuses an empty path.
+    #[arg(long, env = "CA_FILE", value_name = "FILE")]
+    ca: Option<String>,
+}
+
+impl ConnectionArgs {
+    pub(crate) fn without_proxy(&self) -> Self {
+        Self {
+            ca: self.ca.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Connects to the URL that `flag` names.
+    pub(crate) fn connect(
+        &self,
+        flag: &str,
+        url: &str,
+        token_file: Option<&Path>,
+        progress: &ProgressBar,
+    ) -> anyhow::Result<OldNode> {
+        let rpc_token_file = token_file.map(PathBuf::from);
+        let token = RpcTokenArgs { rpc_token_file }.read()?;
+
+        let proxy = self.outbound_proxy.as_deref().map(str::parse::<ProxyUrl>);
+        let proxy = proxy
+            .transpose()
+            .map_err(|why| Usage(format!("OUTBOUND_PROXY: {why}")))?;
+        let outbound = Outbound::new(proxy, self.no_proxy.as_deref());
+
+        // The variable may be set for the new chain, whose CA has not signed the old node's certificate.
+        let has_tls = url.trim().to_ascii_lowercase().starts_with("https:");
+        let trust = match self
+            .ca
+            .as_deref()
+            .filter(|file| has_tls && !file.is_empty())
+        {
+            Some(file) => read_ca_file(Path::new(file))?.with_system(),
+            None => Trust::System,
+        };
+        OldNode::connect(flag, url, token.as_ref(), &outbound, trust, progress)
+    }
+}

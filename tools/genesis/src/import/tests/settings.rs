@@ -1,0 +1,148 @@
+//! No setting is misread in silence.
+
+use super::*;
+
+#[test]
+fn another_curve_is_refused() {
+    let with_curve = |curve| with_config(json!({ "qbft": {}, "ecCurve": curve }));
+    let error = import(&with_curve("secp256r1").to_string(), None, &[]).unwrap_err();
+    assert!(
+        matches!(error.downcast_ref(), Some(SettingFault::OtherCurve { .. })),
+        "{error:#}"
+    );
+
+    let usual = of(&with_curve("secp256k1"));
+    assert_eq!(
+        reason(&usual.report.unsupported, "config.ecCurve"),
+        Some(Reason::Same)
+    );
+}
+
+#[test]
+fn a_chain_that_lifted_the_gas_cap_stays_on_prague() {
+    for (cap, osaka_time, expected) in [
+        (0, Value::Null, Reason::GasCapLifted),
+        (30_000_000, Value::Null, Reason::GasCapLifted),
+        (16_777_216, json!(0), Reason::GasCap),
+    ] {
+        let new = of(&with_config(
+            json!({ "osakaTime": 0, "qbft": { "pertxgaslimit": cap } }),
+        ));
+        assert_eq!(new.template["config"]["osakaTime"], osaka_time, "{cap}");
+        assert_eq!(
+            reason(&new.report.differs, "config.qbft.pertxgaslimit"),
+            Some(expected)
+        );
+    }
+}
+
+#[test]
+fn a_key_is_unknown_wherever_it_stands() {
+    let new = of(&with_config(json!({
+        "qbft": { "epochlength": 5, "novelty": 1 },
+        "transitions": { "qbft": [{ "block": 3, "novelty": 2 }] },
+        "noveltyBlock": 0,
+        "noveltyTime": 0,
+        "noveltyBaseFee": 7,
+    })));
+    let fields = [
+        "config.qbft.novelty",
+        "config.transitions.qbft[block 3].novelty",
+        "config.noveltyBlock",
+        "config.noveltyTime",
+        "config.noveltyBaseFee",
+    ];
+    let warning = new.report.unknown_settings().unwrap();
+    for field in fields {
+        assert_eq!(
+            reason(&new.report.unsupported, field),
+            Some(Reason::Unknown),
+            "{field}"
+        );
+        assert!(warning.contains(field), "{warning}");
+    }
+    assert!(!warning.contains("epochlength"), "{warning}");
+}
+
+#[test]
+fn free_gas_is_never_also_priced() {
+    let london = json!({ "londonBlock": 0, "qbft": { "miningbeneficiary": B } });
+    for (config, flags) in [
+        (
+            json!({ "qbft": {}, "londonBlock": 0, "zeroBaseFee": true }),
+            None,
+        ),
+        (json!({ "qbft": {}, "fixedBaseFee": true }), None),
+        (json!({ "isQuorum": true, "enableGasPriceBlock": 5 }), None),
+        (london, Some("--base-fee-floor=0")),
+    ] {
+        let mut genesis = with_config(config);
+        genesis["baseFeePerGas"] = json!("0x7");
+        let new = import(&genesis.to_string(), None, flags.as_slice()).unwrap();
+        assert_eq!(*new.axolotl("baseFeeFloor"), 0);
+
+        let priced = [
+            Reason::FeeMarket,
+            Reason::FixedFee,
+            Reason::FeeFloor,
+            Reason::BaseFees,
+        ];
+        for entry in new.report.differs.iter().chain(&new.report.unsupported) {
+            assert!(
+                !entry.code.is_some_and(|code| priced.contains(&code)),
+                "{entry:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_beneficiary_is_read_as_besu_reads_it() {
+    let zero = of(&with_config(
+        json!({ "qbft": { "miningbeneficiary": Address::ZERO } }),
+    ));
+    let field = "config.qbft.miningbeneficiary";
+    assert_eq!(
+        reason(&zero.report.differs, field),
+        Some(Reason::ZeroBeneficiary)
+    );
+
+    let transitions = json!({ "qbft": [{ "block": 500, "miningbeneficiary": B }] });
+    let genesis = with_config(json!({ "shanghaiTime": 0, "qbft": {}, "transitions": transitions }));
+    let new = import(&genesis.to_string(), None, &["--at-block=20"]).unwrap();
+    assert_eq!(*new.axolotl("feeRecipient"), json!(B));
+}
+
+#[test]
+fn a_contract_with_besus_function_can_stay_in_force() {
+    let selector =
+        &keccak256("transactionAllowed(address,address,uint256,uint256,uint256,bytes)")[..4];
+    let mut genesis = with_config(json!({ "qbft": {} }));
+    let contract = json!({ "code": format!("0x63{}", hex::encode(selector)) });
+    genesis["alloc"] = json!({ A.to_string(): contract, B.to_string(): contract });
+    let keeping = |contract: Address| {
+        import(
+            &genesis.to_string(),
+            None,
+            &["--account-rules", &contract.to_string()],
+        )
+    };
+
+    let offer = import(&genesis.to_string(), None, &[]).unwrap_err();
+    assert!(
+        matches!(offer.downcast_ref(), Some(SettingFault::CallableRules(A))),
+        "{offer:#}"
+    );
+
+    let new = keeping(A).unwrap();
+    assert_eq!(json!(new.genesis.axolotl().account_rules), json!(A));
+    let of_contract = |contract: Address| reason(&new.report.differs, &format!("alloc.{contract}"));
+    assert_eq!(of_contract(A), Some(Reason::PermissioningKept));
+    assert_eq!(of_contract(B), Some(Reason::PermissioningIndirect));
+
+    let typo = keeping(C).unwrap_err();
+    assert!(
+        matches!(typo.downcast_ref(), Some(StateFault::NoRules(C))),
+        "{typo:#}"
+    );
+}

@@ -1,0 +1,256 @@
+//! `axolotl genesis verify`: checks a move before clients are switched, or the old node is deleted.
+//!
+//! A copy is verified whole, and so proven. The old node is compared by samples, which are drawn
+//! again in each run: that shows what clients will get through the new gateway.
+
+mod comparison;
+mod sample;
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use alloy_primitives::{B256, U64};
+use anyhow::{Context, ensure};
+use axolotl_client::{
+    options::{EndpointArgs, OutputArgs},
+    output::{self, Usage},
+    table,
+};
+use axolotl_old_chain::ChainCopy;
+use axolotl_service::user_file;
+use clap::Args;
+use indicatif::{ProgressBar, ProgressFinish};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use self::{
+    comparison::{Compared, Comparison, Difference},
+    sample::Sample,
+};
+use crate::import::{
+    begin, for_each_key,
+    old_node::{ConnectionArgs, OldNode},
+};
+
+/// Most samples of each kind. They are in memory, and each costs a few calls.
+const MAX_SAMPLES: u64 = 100_000;
+
+/// Most differences that the text lists.
+const LISTED_DIFFERENCES: usize = 20;
+
+/// Arguments of `axolotl genesis verify`.
+#[derive(Args, Clone, Debug)]
+pub struct VerifyArgs {
+    /// Verify this copy of the old blocks and receipts whole, up to the new chain's genesis.
+    #[arg(long, value_name = "DIR", required_unless_present = "from_rpc")]
+    history: Option<PathBuf>,
+    /// Compare samples of accounts, slots, blocks, receipts and logs with this node of the old chain.
+    #[arg(long, value_name = "URL")]
+    from_rpc: Option<String>,
+    /// File with the JSON-RPC token of the old node, if it requires one.
+    #[arg(long, value_name = "FILE", requires = "from_rpc")]
+    from_rpc_token_file: Option<PathBuf>,
+    /// The imported template, from which accounts and slots are drawn too. Without it, only the accounts of the sampled
+    /// transactions and the first slots of their contracts are compared.
+    #[arg(long, value_name = "TEMPLATE", requires = "from_rpc")]
+    genesis: Option<PathBuf>,
+    /// Samples of each kind.
+    #[arg(long, default_value = "100", value_name = "COUNT", value_parser = user_file::value::number)]
+    samples: u64,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    endpoint: EndpointArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// The block that the new chain continues.
+#[derive(Clone, Copy, Debug, Serialize)]
+struct LastBlock {
+    number: u64,
+    hash: B256,
+}
+
+/// A copy that was verified.
+#[derive(Debug, Serialize)]
+struct VerifiedCopy {
+    first_block: u64,
+    last_block: u64,
+    transactions: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Verdict {
+    old_head: LastBlock,
+    history: Option<VerifiedCopy>,
+    compared: Option<Compared>,
+    differences: Vec<Difference>,
+    /// What could not be compared.
+    warnings: Vec<String>,
+}
+
+/// Prints the verdict, and fails if there is a difference.
+pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
+    let verdict = verify(args, &progress);
+    progress.finish_and_clear();
+    let verdict = verdict?;
+
+    if args.output.json {
+        output::print_json(&verdict)?;
+    } else {
+        output::print(&verdict.to_string())?;
+        crate::warn_of(&verdict.warnings);
+    }
+    Ok(if verdict.differences.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verdict> {
+    ensure!(
+        (1..=MAX_SAMPLES).contains(&args.samples),
+        Usage(format!("--samples: expected 1 to {MAX_SAMPLES}"))
+    );
+    let samples = args.samples as usize;
+
+    // The proxy is for the old node, as it is at a gateway.
+    let new_token = args.endpoint.token.rpc_token_file.as_deref();
+    let direct = args.connection.without_proxy();
+    let new = direct.connect("--rpc", &args.endpoint.rpc, new_token, progress)?;
+    let old_token = args.from_rpc_token_file.as_deref();
+    let connect_old = |url: &String| {
+        args.connection
+            .connect("--from-rpc", url, old_token, progress)
+    };
+    let old = args.from_rpc.as_ref().map(connect_old).transpose()?;
+
+    let mut verdict = Verdict {
+        old_head: last_old_block(&new)?,
+        history: None,
+        compared: None,
+        differences: Vec::new(),
+        warnings: Vec::new(),
+    };
+    let mut busy_heights = Sample::new(samples);
+    if let Some(directory) = &args.history {
+        let verified = verify_copy(directory, verdict.old_head, &mut busy_heights, progress);
+        verdict.history =
+            Some(verified.context("the copy is not a complete history of this chain")?);
+    }
+
+    if let Some(old) = &old {
+        let mut comparison = Comparison::new(old, &new, verdict.old_head, samples, progress)?;
+        if let Some(template) = &args.genesis {
+            for_each_key(template, progress, |address, slot| {
+                comparison.offer_key(address, slot);
+            })?;
+        }
+        comparison.compare_history(args.history.is_some().then_some(busy_heights))?;
+        comparison.compare_state()?;
+
+        verdict.compared = Some(comparison.compared);
+        verdict.differences = comparison.differences;
+        verdict.warnings = comparison.warnings;
+    }
+    Ok(verdict)
+}
+
+fn last_old_block(new: &OldNode) -> anyhow::Result<LastBlock> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Genesis {
+        parent_hash: B256,
+    }
+
+    let origin = new
+        .own_origin()
+        .context("--rpc must be a node or gateway of the new chain")?;
+    let number = origin.checked_sub(1).context(
+        "the chain at --rpc begins at block 0, so it continues no other; name the new chain, imported with its heights",
+    )?;
+    let genesis: Genesis = new.get("eth_getBlockByNumber", &json!([U64::from(origin), false]))?;
+    Ok(LastBlock {
+        number,
+        hash: genesis.parent_hash,
+    })
+}
+
+/// Verifies a copy, and offers the heights of its blocks with transactions to `busy_heights`.
+fn verify_copy(
+    directory: &Path,
+    last: LastBlock,
+    busy_heights: &mut Sample<u64>,
+    progress: &ProgressBar,
+) -> anyhow::Result<VerifiedCopy> {
+    let copy = ChainCopy::open(directory)?;
+    let found = copy.hash_at(last.number).context(
+        "cannot read the block that the chain continues; if the copy is a rehearsal's, import again with --history",
+    )?;
+    ensure!(
+        found == last.hash,
+        "its block {} is {found}, but the chain continues {}; it is the copy of another chain",
+        last.number,
+        last.hash
+    );
+
+    let heights = copy.heights().unwrap_or(0..=0);
+    begin(
+        progress,
+        "verifying the copy",
+        heights.end() - heights.start() + 1,
+    );
+    let mut transactions = 0;
+    copy.verify(|block| {
+        if block.number <= last.number && !block.transaction_hashes.is_empty() {
+            transactions += block.transaction_hashes.len() as u64;
+            busy_heights.offer(&block.number.to_be_bytes(), block.number);
+        }
+        progress.inc(1);
+    })?;
+
+    Ok(VerifiedCopy {
+        first_block: *heights.start(),
+        last_block: last.number,
+        transactions,
+    })
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let LastBlock { number, hash } = self.old_head;
+        let mut facts = vec![("Last old block", format!("{number} ({hash})"))];
+        if let Some(copy) = &self.history {
+            let text = format!(
+                "blocks {} to {} and their {} transactions and receipts are proven",
+                copy.first_block, copy.last_block, copy.transactions
+            );
+            facts.push(("Copy", text));
+        }
+        if let Some(compared) = &self.compared {
+            facts.push(("Compared", compared.to_string()));
+            facts.push(("Differences", self.differences.len().to_string()));
+        }
+        f.write_str(&table::facts(&facts))?;
+
+        for difference in self.differences.iter().take(LISTED_DIFFERENCES) {
+            write!(f, "\n{difference}")?;
+        }
+        if self.differences.len() > LISTED_DIFFERENCES {
+            writeln!(f, "\n--json lists all differences.")?;
+        }
+        if !self.differences.is_empty() {
+            writeln!(
+                f,
+                "\nThe chains differ. Keep the old node, and do not switch clients yet."
+            )?;
+        }
+        Ok(())
+    }
+}
