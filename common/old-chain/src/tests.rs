@@ -14,10 +14,7 @@ use crate::{
     sample::{CHAIN_ID, SampleBlock, SampleChain, recipient},
 };
 
-const FORMATS: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../tests/formats/old-chains"
-);
+const FORMATS: &str = "../../tests/formats/old-chains";
 
 fn recorded(engine: &str) -> Vec<SampleBlock> {
     let text = fs::read_to_string(format!("{FORMATS}/goquorum-{engine}.jsonl")).unwrap();

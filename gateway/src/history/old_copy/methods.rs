@@ -123,6 +123,8 @@ fn write_block(
 }
 
 fn header_alone(mut block: CopiedBlock) -> Map<String, Value> {
+    // It is the size of the whole block. Clients disagree on that of a header, and geth omits it.
+    block.header.remove("size");
     block.header.remove("uncles");
     block.header.remove("withdrawals");
     block.header

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats/old-chains");
+const RECORDED: &str = "../tests/formats/old-chains";
 
 /// Returns the calls to a real GoQuorum, each with its parameters and its result.
 fn recorded(engine: &str) -> Vec<(String, Value, Value)> {

@@ -28,8 +28,7 @@ impl Moved {
         append(&directory, &blocks[..copied]);
 
         let new = Server::start(NEW);
-        let genesis = json!({ "parentHash": blocks[9].block["hash"] });
-        new.script("eth_getHeaderByNumber", json!({ "result": genesis }));
+        new.ledger().parent_hash = Some(blocks[9].block["hash"].clone());
         let given = GatewayArgs::from_flags(&["--history-url", directory.path().to_str().unwrap()]);
         let client = Client::with(&[&new.node], |config| {
             config.history = given.unwrap().history;
@@ -84,7 +83,10 @@ async fn a_copy_serves_blocks_receipts_and_logs_but_no_state() {
     );
     assert_eq!(ask("eth_getBlockByHash", json!([hash, false])).await, *hash);
     assert_eq!(moved.receipt().await, block.receipts[1]);
-    assert_eq!(ask(RECEIPT, json!([B256::ZERO])).await, Value::Null);
+    assert_eq!(
+        ask(RECEIPT, json!([B256::repeat_byte(0xee)])).await,
+        Value::Null
+    );
     let past_the_end = json!([hex(LAST), "0x2"]);
     assert_eq!(
         ask("eth_getTransactionByBlockNumberAndIndex", past_the_end).await,

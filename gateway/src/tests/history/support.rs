@@ -33,6 +33,8 @@ pub(super) struct Ledger {
     pub(super) pooled: Option<B256>,
     pub(super) dropped: Option<B256>,
     pub(super) hangs: bool,
+    /// The parent of its genesis, unless that is the last block of [`OLD`].
+    pub(super) parent_hash: Option<Value>,
     /// A method, and the body that it gets in chunks.
     pub(super) scripted: Option<(&'static str, String)>,
     /// The HTTP status of that body, unless it is 200.
@@ -94,7 +96,8 @@ impl Ledger {
             "eth_chainId" => hex(self.chain_id),
             "eth_blockNumber" => hex(HEAD),
             "eth_getHeaderByNumber" => {
-                json!({ "hash": hash(NEW, LAST + 1), "parentHash": hash(OLD, LAST) })
+                let parent_hash = self.parent_hash.clone().unwrap_or(json!(hash(OLD, LAST)));
+                json!({ "hash": hash(NEW, LAST + 1), "parentHash": parent_hash })
             }
             "eth_getBlockTransactionCountByNumber" => {
                 json!(found.map(|height| hex(u64::from(height != LAST + 1))))

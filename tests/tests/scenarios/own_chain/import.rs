@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::genesis::MAX_TEMPLATE_BYTES;
 use axolotl_ledger::standard_contracts::{CREATE2_DEPLOYER, MULTICALL3};
-use axolotl_tests::binaries;
+use axolotl_tests::{binaries, settings::Secrets};
 use serde_json::{Value, json};
 
 use super::{Machine, receipt};
@@ -337,5 +337,59 @@ fn the_manual_says_whose_port_besus_websocket_port_is() -> anyhow::Result<()> {
         };
         ensure!(page(name)?.split("\n\n").any(is_warning), "{name}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_old_node_is_trusted_by_ca_file() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    let secrets = Secrets::write(machine.cluster.home())?;
+    machine.variables = vec![
+        ("TLS_CERT_FILE".into(), secrets.path("cert.pem")),
+        ("TLS_KEY_FILE".into(), secrets.path("key.pem")),
+    ];
+    let (_, old_node) = machine.up(&["--nodes", "1"]).await?;
+    let import = format!(
+        "genesis import chain/nodes/node1/data/genesis.json --from-rpc {} --chain-id 5 --out new.json",
+        old_node.url()
+    );
+
+    machine
+        .refuses(&import, "name that CA with CA_FILE")
+        .await?;
+    machine.variables = vec![("CA_FILE".into(), secrets.path("cert.pem"))];
+    machine.type_in(&import).await?;
+
+    machine.type_in("down --wipe").await?;
+    machine.cluster.finish().await
+}
+
+/// As a tree of values, this file would take 2 GB.
+#[tokio::test]
+async fn a_long_file_without_blocks_is_refused_in_little_memory() -> anyhow::Result<()> {
+    const MEMORY_KIB: u32 = 1_500_000;
+    let directory = tempfile::tempdir()?;
+    fs::write(directory.path().join("dump.json"), r#"{"accounts":{}}"#)?;
+    fs::write(
+        directory.path().join("blocks.json"),
+        format!("[{}0]", "0,".repeat(30_000_000)),
+    )?;
+
+    let line = format!(
+        "ulimit -d {MEMORY_KIB}; exec \"$0\" genesis import --chain-id 5 --state dump.json --keep-heights=blocks.json --out new.json"
+    );
+    let output = tokio::process::Command::new("sh")
+        .args(["-c", &line])
+        .arg(binaries::axolotl()?)
+        .current_dir(directory.path())
+        .output()
+        .await?;
+
+    let error = String::from_utf8(output.stderr)?;
+    ensure!(
+        error.contains("expected the responses to eth_getBlockByNumber"),
+        "{}: {error}",
+        output.status
+    );
     Ok(())
 }

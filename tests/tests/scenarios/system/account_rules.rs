@@ -115,13 +115,11 @@ async fn a_sender_learns_of_a_refusal_at_once_and_of_a_later_one_at_every_node()
     // A rule that refuses everyone is removed by a record, which needs no transaction.
     forbid(&gateway, Account::dev(0).address()).await?;
     let typo = format!(
-        "registry params set account-rules={} --yes",
+        "params set account-rules={} --yes",
         Address::repeat_byte(0x99)
     );
     shell.refuses(&typo, "has no code").await?;
-    shell
-        .run("registry params set account-rules=none --wait")
-        .await?;
+    shell.run("params set account-rules=none --yes").await?;
     wait::until("the stranger to be admitted", START, async || {
         Ok(pay(&gateway, &stranger, 0).await?)
     })

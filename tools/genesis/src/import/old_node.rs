@@ -15,7 +15,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::Context;
-use axolotl_client::{options::check_url, output};
+use axolotl_client::{json_rpc::quantity, options::check_url, output};
 use axolotl_service::{bearer::BearerToken, http_client::Trust, outbound::Outbound};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
@@ -314,13 +314,7 @@ impl OldNode {
             Err(error) if is_unsupported(&error) => return Ok(()),
             progress => progress?,
         };
-        let height = |field: &str| {
-            Some(
-                serde_json::from_value::<U64>(progress.get(field)?.clone())
-                    .ok()?
-                    .to::<u64>(),
-            )
-        };
+        let height = |field: &str| quantity(progress.get(field)?);
         let heights = height("highestBlock").zip(height("currentBlock"));
 
         // geth also reports progress while it only indexes transactions, and so does a node that

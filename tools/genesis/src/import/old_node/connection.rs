@@ -26,9 +26,9 @@ pub(crate) struct ConnectionArgs {
     #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
     no_proxy: Option<String>,
     /// For HTTPS: CA bundle (PEM) that is trusted beside the system's CAs.
-    // A text, because an empty variable stands for none, and clap refuses an empty path.
+
     #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    ca: Option<String>,
+    ca: Option<PathBuf>,
 }
 
 impl ConnectionArgs {
@@ -58,12 +58,8 @@ impl ConnectionArgs {
 
         // The variable may be set for the new chain, whose CA has not signed the old node's certificate.
         let has_tls = url.trim().to_ascii_lowercase().starts_with("https:");
-        let trust = match self
-            .ca
-            .as_deref()
-            .filter(|file| has_tls && !file.is_empty())
-        {
-            Some(file) => read_ca_file(Path::new(file))?.with_system(),
+        let trust = match self.ca.as_deref().filter(|_| has_tls) {
+            Some(file) => read_ca_file(file)?.with_system(),
             None => Trust::System,
         };
         OldNode::connect(flag, url, token.as_ref(), &outbound, trust, progress)
