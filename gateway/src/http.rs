@@ -8,6 +8,7 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::error::RpcError;
+use axolotl_pages::explorer;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
@@ -74,6 +75,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .route("/status", get(status))
         .route("/metrics", get(metrics))
         .layer(cors)
+        .merge(explorer::routes())
         .with_state(gateway)
 }
 
@@ -180,14 +182,14 @@ fn seen(headers: &HeaderMap) -> Option<HeadMark> {
     })
 }
 
-/// Answers one GET: with a WebSocket, or with a text for people.
+/// Answers one GET: with a WebSocket, with the explorer, or with a text for people.
 async fn greet(
     State(gateway): State<Gateway>,
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
-        return GREETING.into_response();
+        return explorer::page_or(GREETING, request.headers());
     };
     let grant = match admit(&gateway, &request) {
         Ok(grant) => grant,

@@ -11,6 +11,7 @@ use std::{
 use alloy_primitives::Bytes;
 use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
 use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
+use axolotl_pages::explorer;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
@@ -79,6 +80,12 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         // `*` would not mean `Authorization`.
         .allow_headers(AllowHeaders::mirror_request())
         .max_age(PREFLIGHT_MAX_AGE);
+    let explorer = if is_follower(&rpc) {
+        explorer::routes()
+    } else {
+        Router::new()
+    };
+
     Router::new()
         .route("/", post(handle).get(greet))
         // Where clients of Polygon Edge connect.
@@ -93,7 +100,22 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         .layer(cors)
         .route(SNAPSHOT_PATH, get(snapshot::stream))
         .route(BLOCKS_PATH, get(block_stream::stream))
+        .merge(explorer)
         .with_state(rpc)
+}
+
+/// Returns whether people use this port as they use a gateway's, and so expect the explorer there.
+fn is_follower(rpc: &Rpc) -> bool {
+    rpc.front.get().is_some()
+}
+
+/// Answers somebody who has opened the address.
+fn greeting(rpc: &Rpc, headers: &HeaderMap) -> Response {
+    if is_follower(rpc) {
+        explorer::page_or(GREETING, headers)
+    } else {
+        GREETING.into_response()
+    }
 }
 
 async fn readiness(State(rpc): State<Arc<Rpc>>) -> Response {
@@ -171,7 +193,7 @@ async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) ->
     // People who open the address in a browser have no token.
     let is_visit = request.method().is_safe() && !is_requested(headers);
     if is_visit && !access.is_open() {
-        return GREETING.into_response();
+        return greeting(&rpc, headers);
     }
 
     if !is_visit && let Some(refusal) = strange_page(&rpc, headers) {
@@ -208,7 +230,7 @@ async fn greet(
     request: Request,
 ) -> Response {
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
-        return GREETING.into_response();
+        return greeting(&rpc, request.headers());
     };
     let Some(place) = rpc.websockets.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the node, in total or from your address; use HTTP, or another node";

@@ -19,7 +19,6 @@ mod call;
 mod control;
 mod dashboard;
 mod error;
-mod etag;
 mod events;
 mod failures;
 mod forks;

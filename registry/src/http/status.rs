@@ -1,6 +1,7 @@
 //! Views of the state: status, membership.
 
 use axolotl_common::registry_api::{MembershipResponse, NodeList, Problem, StatusResponse};
+use axolotl_pages::etag;
 use axolotl_service::prefer::{PREFER_HEADER, prefers_minimal};
 use axum::{
     Json,
@@ -9,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::{Api, error::ApiError, etag, reader::ReadCall, unchanged};
+use super::{Api, error::ApiError, reader::ReadCall, unchanged};
 
 /// Status of the network
 ///

@@ -133,6 +133,15 @@ const GATEWAY_ROUTES: &[(&str, &[Credential])] = &[
     ("POST /faucet", &[RpcAll, SharedSecretJwt]),
 ];
 
+/// What gateways and followers serve beside their own routes. The files show nothing of a chain.
+const EXPLORER_ROUTES: &[(&str, &[Credential])] = &[
+    ("GET /dashboard/icon.svg", EVERYBODY),
+    ("GET /address/0x1", EVERYBODY),
+    ("GET /block/1", EVERYBODY),
+    ("GET /token/0x1", EVERYBODY),
+    ("GET /tx/0x1", EVERYBODY),
+];
+
 /// The methods that `read` does not allow. It must allow every other one.
 const NOT_READING: [&str; 11] = [
     "axolotl_approveChange",
@@ -166,7 +175,7 @@ async fn every_route_and_method_admits_exactly_the_credentials_of_its_row() -> a
         (Server::Registry, REGISTRY_ROUTES),
         (Server::NodeAdmin, NODE_ADMIN_ROUTES),
         (Server::NodeRpc, NODE_RPC_ROUTES),
-        (Server::Gateway, GATEWAY_ROUTES),
+        (Server::Gateway, &[GATEWAY_ROUTES, EXPLORER_ROUTES].concat()),
     ] {
         check_complete(&site, server, rows).await?;
         for (route, expected) in rows {
@@ -206,7 +215,7 @@ async fn check_complete(
     rows: &[(&str, &[Credential])],
 ) -> anyhow::Result<()> {
     let routes = rows.iter().filter_map(|(route, _)| route.split('?').next());
-    let source = match server {
+    let sources: &[&str] = match server {
         Server::Registry => {
             let (listed, served) = (
                 routes.map(str::to_owned).collect(),
@@ -219,18 +228,20 @@ async fn check_complete(
             );
             return Ok(());
         }
-        Server::NodeAdmin => "node/src/admin.rs",
-        Server::NodeRpc => "node/rpc/src/http.rs",
-        Server::Gateway => "gateway/src/http.rs",
+        Server::NodeAdmin => &["node/src/admin.rs"],
+        Server::NodeRpc => &["node/rpc/src/http.rs"],
+        Server::Gateway => &["gateway/src/http.rs", "registry/pages/src/explorer.rs"],
     };
 
     // These servers describe no routes, so those in their source are counted.
-    let served_count = fs::read_to_string(repository().join(source))?
-        .matches(".route(")
-        .count();
+    let mut served_count = 0;
+    for source in sources {
+        let text = fs::read_to_string(repository().join(source))?;
+        served_count += text.matches(".route(").count();
+    }
     ensure!(
         served_count == routes.count(),
-        "{source} has {served_count} routes"
+        "{sources:?} have {served_count} routes"
     );
     Ok(())
 }

@@ -13,6 +13,7 @@ export class CallError extends Error {
   constructor(error) {
     super(error?.message ?? "no answer");
     this.code = error?.code;
+    this.data = error?.data;
     this.reason = error?.data?.reason;
   }
 }

@@ -42,8 +42,8 @@ function confirm({ title, text, isGrave, ask }) {
   dialog.showModal();
 }
 
-/** Chain id of development chains: only there the registry kills nodes on request. */
-const DEVELOPMENT = 7777;
+/** Only on a development chain does the registry kill nodes on request. */
+const isDevelopment = (status) => status.chain_id === 7777 || status.development_mode === true;
 
 const card = (id, title, ...content) => el("section", { class: "card", "aria-labelledby": id }, el("h2", { id }, title), ...content);
 
@@ -134,7 +134,7 @@ export class Operations {
     const element = el("li", { class: "bar" }, el("strong", {}, id), state, ...buttons);
     element.update = (node) => {
       say(state, [t(node.state), t(node.role), node.owner].filter(Boolean).join(", "));
-      kill.hidden = this.#status.chain_id !== DEVELOPMENT || !node.runtime;
+      kill.hidden = !isDevelopment(this.#status) || !node.runtime;
       approve.hidden = node.approved;
     };
     return element;

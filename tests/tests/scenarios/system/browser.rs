@@ -7,7 +7,12 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
-    Cluster, Options, binaries, cluster::START, load::FEES, ports::free_port, python, wait,
+    Cluster, Options, binaries,
+    cluster::START,
+    followers::{Follower, genesis_hash},
+    load::FEES,
+    ports::free_port,
+    python, wait,
 };
 use serde_json::json;
 
@@ -136,5 +141,36 @@ async fn the_explorer_works_with_tls_and_tokens() -> anyhow::Result<()> {
             binaries::directory()?.join("screenshots"),
         );
     python::run("pytest", &mut pytest, RUN).await?;
+    machine.type_in("down --wipe").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_serves_the_explorer_under_its_own_token() -> anyhow::Result<()> {
+    let environment = python::environment().await?;
+    let mut machine = Machine::prepare()?;
+    let (_, gateway) = machine.up(&["--nodes", "1"]).await?;
+    let tokens = machine.cluster.home().join("tokens");
+    fs::write(
+        &tokens,
+        "reader secret-of-the-reader read\ntest secret-of-the-test *\n",
+    )?;
+    let follower = Follower::new(&machine.cluster, "follower", &[gateway.url()])?
+        .with("GENESIS_HASH", genesis_hash(&gateway).await?)
+        .with("RPC_TOKEN_FILE", tokens.display())
+        .started(&mut machine.cluster)?;
+    follower.wait_ready().await?;
+
+    let tests = binaries::repository().join("tests/browser/test_contracts.py");
+    let mut pytest = python::pytest(&environment, &tests);
+    pytest
+        .env("AXOLOTL_RPC_URLS", gateway.url())
+        .env("AXOLOTL_FOLLOWER_URL", follower.url())
+        .env(
+            "AXOLOTL_SCREENSHOTS",
+            binaries::directory()?.join("screenshots"),
+        );
+    python::run("pytest", &mut pytest, RUN).await?;
+
+    follower.stop().await?;
     machine.type_in("down --wipe").await.map(drop)
 }

@@ -10,7 +10,7 @@ import { keccak } from "./keccak.js";
  * @typedef {Scalar | List | Tuple} Type `text` is the canonical form
  * @typedef {{name: string, type: Type, indexed: boolean}} Parameter
  * @typedef {"function" | "event" | "error"} Kind
- * @typedef {{kind: Kind, name: string, inputs: Parameter[], outputs: Parameter[], signature: string, selector: string}} Entry
+ * @typedef {{kind: Kind, name: string, inputs: Parameter[], outputs: Parameter[], signature: string, selector: string, isView: boolean}} Entry
  */
 
 /** Nesting of arrays and tuples. It bounds the recursion of parser and decoder. */
@@ -21,6 +21,8 @@ const NAME = /^[A-Za-z_$][\w$]{0,255}$/;
 const KINDS = ["function", "event", "error"];
 /** @type {Map<string, string>} */
 const ALIASES = new Map([["uint", "uint256"], ["int", "int256"], ["fixed", "fixed128x18"], ["ufixed", "ufixed128x18"]]);
+/** What marks a function that changes nothing. */
+const READ_ONLY = ["view", "pure"];
 const MODIFIERS = ["indexed", "memory", "calldata", "payable"];
 
 /** @param {string} name @returns {Scalar} */
@@ -89,7 +91,9 @@ export function parse(text) {
     const outputs = returns < 0 ? [] : parameters(tokens.slice(0, returns), 0);
     const signature = name + tuple(inputs).text;
     const hash = keccak(signature);
-    return { kind: /** @type {Kind} */ (kind), name, inputs, outputs, signature, selector: kind === "event" ? hash : hash.slice(0, 10) };
+    const selector = kind === "event" ? hash : hash.slice(0, 10);
+    const isView = kind === "function" && tokens.slice(returns + 1).some((token) => READ_ONLY.includes(token));
+    return { kind: /** @type {Kind} */ (kind), name, inputs, outputs, signature, selector, isView };
   } catch (error) {
     if (error instanceof SyntaxError) return null;
     throw error;
@@ -115,9 +119,11 @@ function written(list, level) {
  */
 export function textForm(element) {
   if (typeof element === "string") return /^\s*(constructor|fallback|receive)\b/.test(element) ? null : element;
-  const { type = "function", name, inputs = [], outputs, anonymous } = element ?? {};
+  const { type = "function", name, inputs = [], outputs, anonymous, stateMutability, constant } = element ?? {};
   if (["constructor", "fallback", "receive"].includes(type)) return null;
   if (!KINDS.includes(type) || typeof name !== "string" || !NAME.test(name)) return "?";
   const returns = outputs?.length ? ` returns ${written(outputs, 0)}` : "";
-  return `${type} ${name}${written(inputs, 0)}${returns}${anonymous === true ? " anonymous" : ""}`;
+  // Compilers before Solidity 0.4.16 wrote only `constant`.
+  const view = READ_ONLY.includes(stateMutability) || constant === true ? " view" : "";
+  return `${type} ${name}${written(inputs, 0)}${view}${returns}${anonymous === true ? " anonymous" : ""}`;
 }

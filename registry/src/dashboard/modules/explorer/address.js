@@ -1,16 +1,20 @@
 // @ts-check
-// One account or contract: its state, its history, its tokens and its code.
+// One account or contract: its state, its history and its tokens; for a contract also its events, functions and code.
 
 /** @import { Row } from "./lists.js" */
 /** @import { Found, Range } from "./paging.js" */
+/** @import { Implementation } from "./proxy.js" */
 /** @import { Gateway, Receipt, Request, Transaction, View } from "./rpc.js" */
 import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
 import { balanceList } from "./balances.js";
+import { eventPage } from "./events.js";
 import { quantity, size } from "./hex.js";
 import { rowOf, transactionTable } from "./lists.js";
 import { PAGE, beyond, compare, pageByPosition } from "./paging.js";
 import { addressLink, badge, bytes, card, ether, heading, note, transactionLink } from "./parts.js";
+import { readImplementation } from "./proxy.js";
+import { functionList } from "./read.js";
 import { orProblem } from "./rpc.js";
 import { phrase, t } from "./texts.js";
 import { readTokens, tokenLink } from "./tokens.js";
@@ -62,12 +66,13 @@ async function history(gateway, address, query) {
   return pageByPosition(query, find, (rows) => transactionTable(gateway, rows, address), "no_history");
 }
 
-/** Returns the fields that only a contract has. @param {Gateway} gateway @param {string} address */
-async function contractFields(gateway, address) {
+/** Returns the fields that only a contract has. @param {Gateway} gateway @param {string} address @param {Implementation | null} implementation */
+async function contractFields(gateway, address, implementation) {
   // The creator is unknown for a contract of the genesis, and where the state of its block was pruned.
   const [tokens, [creation]] = await Promise.all([readTokens(gateway, [address]), gateway.each("ots_getContractCreator", [[address]])]);
   const token = tokens.get(address);
   return [
+    implementation && [t("implementation"), addressLink(implementation.address, { isWhole: true }), " ", badge(implementation.standard)],
     token?.standard && [t("token"), tokenLink(token), " ", badge(token.standard)],
     creation && [t("creator"), phrase("created_in", { creator: addressLink(creation.creator.toLowerCase()), hash: transactionLink(creation.hash) })],
   ];
@@ -78,16 +83,19 @@ export async function addressView({ gateway, id, query }) {
   const [balance, nonce, code] = await gateway.all(["eth_getBalance", "eth_getTransactionCount", "eth_getCode"].map((method) => [method, id, "latest"]));
   const delegate = DELEGATION.exec(code)?.[1];
   const isContract = size(code) > 0 && !delegate;
-  const tabs = ["transactions", "transfers", "balances", ...(isContract ? ["code"] : [])];
+  const tabs = ["transactions", "transfers", "balances", ...(isContract ? ["events", "read", "code"] : [])];
+  const implementation = isContract ? await readImplementation(gateway, id, code) : null;
   const open = tabs.find((tab) => tab === query.get("tab")) ?? tabs[0];
   const readTab = async () => {
     if (open === "transactions") return history(gateway, id, query);
     if (open === "transfers") return transferPage(gateway, query, { holder: id });
     if (open === "balances") return balanceList(gateway, id);
+    if (open === "events") return eventPage(gateway, query, id, implementation?.address);
+    if (open === "read") return functionList(gateway, id, code, implementation);
     const link = el("a", { href: `#/abis?address=${id}` }, t("add_its_abi"));
     return [note(phrase("code_size", { count: number(size(code)), link })), bytes(code, t("code"))];
   };
-  const [more, list] = await Promise.all([isContract ? contractFields(gateway, id) : [], orProblem(gateway, readTab())]);
+  const [more, list] = await Promise.all([isContract ? contractFields(gateway, id, implementation) : [], orProblem(gateway, readTab())]);
   const fields = pairs([
     [t("address"), addressLink(id, { isWhole: true, own: id })],
     [t("balance"), ether(balance)],

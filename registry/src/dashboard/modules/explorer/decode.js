@@ -18,7 +18,7 @@ import { toBytes } from "./hex.js";
 const MAX_VALUES = 5_000;
 
 /** @param {Type} type @returns {boolean} */
-function isDynamic(type) {
+export function isDynamic(type) {
   if (type.kind === "array") return type.length === null || isDynamic(type.item);
   if (type.kind === "tuple") return type.fields.some((field) => isDynamic(field.type));
   return type.kind === "bytes" || type.kind === "string";

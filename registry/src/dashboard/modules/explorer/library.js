@@ -90,14 +90,15 @@ function buildIndex() {
 
 /**
  * Returns the entries with a selector, best first. Interfaces share selectors and name the parameters differently, so the
- * contract's own ABI wins, then its token standard.
+ * ABI of the contract or of its implementation wins, then its token standard.
  * @param {Kind} kind @param {string | undefined} selector @param {string | null} address @param {string | null} [standard]
+ * @param {string} [implementation] of a proxy
  */
-function matches(kind, selector, address, standard) {
+function matches(kind, selector, address, standard, implementation) {
   index ??= buildIndex();
   /** @param {Match} match */
   const rank = ({ source, isStandard }) => {
-    if (!isStandard) return source.address === null ? 2 : source.address === address ? 0 : 4;
+    if (!isStandard) return source.address === null ? 2 : [address, implementation].includes(source.address) ? 0 : 4;
     return source.name === standard || source.name === "Solidity" ? 1 : 3;
   };
   return [...(index.get(kind + selector) ?? [])].sort((one, other) => rank(one) - rank(other));
@@ -122,6 +123,30 @@ export const functionName = (input, to) => matches("function", input.slice(0, 10
 export const decodeData = (kind, data, address, standard) =>
   firstFit(matches(kind, data.slice(0, 10), address, standard), (entry) => decode(entry.inputs, data.slice(10)));
 
-/** @param {{address: string, topics: string[], data: string}} log @param {string | null} [standard] */
-export const decodeEvent = (log, standard) =>
-  firstFit(matches("event", log.topics[0], log.address, standard), (entry) => decodeLog(entry, log));
+/** @param {{address: string, topics: string[], data: string}} log @param {string | null} [standard] @param {string} [implementation] */
+export const decodeEvent = (log, standard, implementation) =>
+  firstFit(matches("event", log.topics[0], log.address, standard, implementation), (entry) => decodeLog(entry, log));
+
+/**
+ * Returns the view functions of a contract, by name: those of its own ABIs and its token standard, and those of ABIs without an
+ * address whose selectors its code contains.
+ * @param {{address: string, code: string}[]} parts the contract, and its implementation if it is a proxy @param {string | null} [standard]
+ */
+export function viewFunctions(parts, standard) {
+  index ??= buildIndex();
+  const [{ address }, implementation] = parts;
+
+  /** @param {Match} match */
+  const applies = ({ entry, source, isStandard }) => {
+    if (isStandard) return source.name === standard;
+    // Compilers push a selector without its leading zeros.
+    const pushed = entry.selector.replace(/^0x(00)*/, "");
+    return parts.some((part) => (source.address === null ? part.code.includes(pushed) : source.address === part.address));
+  };
+
+  const best = [...index.values()].flatMap(([{ entry }]) => {
+    const ranked = matches(entry.kind, entry.selector, address, standard, implementation?.address);
+    return ranked.find((match) => match.entry.isView && applies(match))?.entry ?? [];
+  });
+  return best.sort((one, other) => one.signature.localeCompare(other.signature));
+}

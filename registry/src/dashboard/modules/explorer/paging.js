@@ -23,6 +23,8 @@ import { t } from "./texts.js";
  */
 
 export const PAGE = 25;
+/** Limits of a search for logs. The index skips blocks without a match, so a window may be wide: 14 requests cover 100 million blocks. */
+export const LOG_SEARCH = { maxWidth: 2 ** 26, requests: 30 };
 /** Precedes every row. @type {Position} */
 const START = [0, -1];
 /** A search widens its window of blocks by this factor until it has a page, and narrows it when a node refuses. */

@@ -1,11 +1,11 @@
 // @ts-check
 // The interfaces that are decoded without an ABI from the user. Errors of tokens are those of ERC-6093.
 
-const METADATA = ["function name() returns (string)", "function symbol() returns (string)"];
+const METADATA = ["function name() view returns (string)", "function symbol() view returns (string)"];
 const OPERATORS = [
   "function setApprovalForAll(address operator, bool approved)",
-  "function isApprovedForAll(address owner, address operator) returns (bool)",
-  "function supportsInterface(bytes4 interfaceId) returns (bool)",
+  "function isApprovedForAll(address owner, address operator) view returns (bool)",
+  "function supportsInterface(bytes4 interfaceId) view returns (bool)",
   "event ApprovalForAll(address indexed owner, address indexed operator, bool approved)",
 ];
 
@@ -17,12 +17,17 @@ const invalidParties = (prefix) =>
 
 export const STANDARDS = {
   Solidity: ["error Error(string reason)", "error Panic(uint256 code)"],
+  "ERC-1967": [
+    "event Upgraded(address indexed implementation)",
+    "event BeaconUpgraded(address indexed beacon)",
+    "event AdminChanged(address previousAdmin, address newAdmin)",
+  ],
   "ERC-20": [
     ...METADATA,
-    "function decimals() returns (uint8)",
-    "function totalSupply() returns (uint256)",
-    "function balanceOf(address owner) returns (uint256)",
-    "function allowance(address owner, address spender) returns (uint256)",
+    "function decimals() view returns (uint8)",
+    "function totalSupply() view returns (uint256)",
+    "function balanceOf(address owner) view returns (uint256)",
+    "function allowance(address owner, address spender) view returns (uint256)",
     "function transfer(address to, uint256 value) returns (bool)",
     "function transferFrom(address from, address to, uint256 value) returns (bool)",
     "function approve(address spender, uint256 value) returns (bool)",
@@ -36,10 +41,10 @@ export const STANDARDS = {
   "ERC-721": [
     ...METADATA,
     ...OPERATORS,
-    "function tokenURI(uint256 tokenId) returns (string)",
-    "function balanceOf(address owner) returns (uint256)",
-    "function ownerOf(uint256 tokenId) returns (address)",
-    "function getApproved(uint256 tokenId) returns (address)",
+    "function tokenURI(uint256 tokenId) view returns (string)",
+    "function balanceOf(address owner) view returns (uint256)",
+    "function ownerOf(uint256 tokenId) view returns (address)",
+    "function getApproved(uint256 tokenId) view returns (address)",
     "function transferFrom(address from, address to, uint256 tokenId)",
     "function safeTransferFrom(address from, address to, uint256 tokenId)",
     "function safeTransferFrom(address from, address to, uint256 tokenId, bytes data)",
@@ -56,9 +61,9 @@ export const STANDARDS = {
   ],
   "ERC-1155": [
     ...OPERATORS,
-    "function uri(uint256 id) returns (string)",
-    "function balanceOf(address owner, uint256 id) returns (uint256)",
-    "function balanceOfBatch(address[] owners, uint256[] ids) returns (uint256[])",
+    "function uri(uint256 id) view returns (string)",
+    "function balanceOf(address owner, uint256 id) view returns (uint256)",
+    "function balanceOfBatch(address[] owners, uint256[] ids) view returns (uint256[])",
     "function safeTransferFrom(address from, address to, uint256 id, uint256 value, bytes data)",
     "function safeBatchTransferFrom(address from, address to, uint256[] ids, uint256[] values, bytes data)",
     "function onERC1155Received(address operator, address from, uint256 id, uint256 value, bytes data) returns (bytes4)",

@@ -64,6 +64,11 @@ export const texts = {
 
   address: "Address", account: "Account", contract: "Contract", balance: "Balance", creator: "Creator", created_in: "{creator} in transaction {hash}",
   code: "Code", code_size: "{count} bytes. {link}", no_history: "No transactions from or to this address. Internal calls are not listed.",
+  implementation: "Implementation", events: "Events", no_events: "This contract has logged no events.", logged_in: "Transaction {hash} in block {block}",
+  read: "Read", call: "Call", no_output: "The call returned nothing.", more_functions: "Is a function missing? {link}",
+  no_functions: "No known ABI has a view function for this contract. {link}",
+  bad_argument: "Enter a value of type {type}. Addresses and bytes begin with 0x.",
+  bad_list: "Enter {type} as a JSON list, such as [1, \"0x12\"], with large numbers in quotes.",
 
   token: "Token", transfers: "Token transfers", amount: "Amount", name: "Name", symbol: "Symbol", decimals: "Decimals", supply: "Total supply",
   holder: "Holder", all_holders: "All holders", base_units: "{count} base units", no_transfers: "No token transfers.",

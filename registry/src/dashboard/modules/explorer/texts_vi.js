@@ -64,6 +64,11 @@ export const texts = {
 
   address: "Địa chỉ", account: "Tài khoản", contract: "Hợp đồng", balance: "Số dư", creator: "Bên tạo", created_in: "{creator} trong giao dịch {hash}",
   code: "Mã", code_size: "{count} byte. {link}", no_history: "Không có giao dịch nào gửi từ hoặc đến địa chỉ này. Các lời gọi nội bộ không được liệt kê.",
+  implementation: "Hợp đồng triển khai", events: "Sự kiện", no_events: "Hợp đồng này chưa ghi sự kiện nào.", logged_in: "Giao dịch {hash} trong khối {block}",
+  read: "Đọc", call: "Gọi", no_output: "Lời gọi không trả về gì.", more_functions: "Thiếu hàm nào đó? {link}",
+  no_functions: "Không có ABI nào đã biết chứa hàm view của hợp đồng này. {link}",
+  bad_argument: "Hãy nhập một giá trị kiểu {type}. Địa chỉ và byte bắt đầu bằng 0x.",
+  bad_list: "Hãy nhập {type} dưới dạng danh sách JSON, ví dụ [1, \"0x12\"]; đặt số lớn trong dấu ngoặc kép.",
 
   token: "Token", transfers: "Chuyển token", amount: "Số lượng", name: "Tên", symbol: "Ký hiệu", decimals: "Số chữ số thập phân", supply: "Tổng cung",
   holder: "Chủ sở hữu", all_holders: "Mọi chủ sở hữu", base_units: "{count} đơn vị cơ sở", no_transfers: "Không có lượt chuyển token.",

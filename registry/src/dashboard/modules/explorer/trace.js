@@ -4,6 +4,7 @@
 /** @import { Gateway } from "./rpc.js" */
 import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
+import { consoleLine } from "./console.js";
 import { decode } from "./decode.js";
 import { size } from "./hex.js";
 import { decodeData } from "./library.js";
@@ -47,12 +48,12 @@ function frameItem({ call, depth, isUndone }, standard) {
       size(output) && (error ? [t("error"), revertData(output, to)] : [t("output"), (returned && valueList(returned)) ?? bytes(output, t("output"))]),
     ]);
   };
+  const logged = consoleLine(to, input);
+  const method = decoded ? signature(decoded) : isCall && size(input) ? el("code", {}, input.slice(0, 10)) : null;
   const line = el(
     "div",
     { class: "line" },
-    badge(type, error ? "bad" : ""),
-    to && addressLink(to),
-    decoded ? signature(decoded) : isCall && size(input) ? el("code", {}, input.slice(0, 10)) : null,
+    logged === null ? [badge(type, error ? "bad" : ""), to && addressLink(to), method] : [badge("console.log"), el("samp", {}, untrusted(logged))],
     // A DELEGATECALL reports its caller's value, and moves none.
     BigInt(value) && type !== "DELEGATECALL" ? el(isUndone ? "s" : "strong", {}, ether(value)) : null,
     error ? el("span", { class: "failure" }, untrusted(error)) : null,

@@ -10,7 +10,7 @@ import { number } from "../format.js";
 import { authorizationList } from "./authorizations.js";
 import { findBlockView } from "./block.js";
 import { size } from "./hex.js";
-import { decodeData, decodeEvent } from "./library.js";
+import { decodeData } from "./library.js";
 import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, note, stepwise } from "./parts.js";
 import { findWaiting, waitingBadge, whyWaiting } from "./pool.js";
 import { proofDownload } from "./proof.js";
@@ -19,7 +19,7 @@ import { hasText, phrase, t } from "./texts.js";
 import { moved, readTokens, tokenLink, transferOf } from "./tokens.js";
 import { callList } from "./trace.js";
 import { untrusted } from "./untrusted.js";
-import { abiHint, described, revertData } from "./values.js";
+import { abiHint, described, logContent, revertData } from "./values.js";
 
 /** A receipt's revert data is cut off at this length. */
 const MAX_REVERT_BYTES = 2048;
@@ -91,13 +91,8 @@ const transferList = (gateway, transfers) =>
 
 /** @param {Log} log @returns {HTMLElement} */
 function logItem(log) {
-  const decoded = decodeEvent(log, transferOf(log)?.standard);
-  const raw = pairs([
-    log.topics.length && [t("topics"), log.topics.map((topic) => el("div", { class: "mono" }, topic))],
-    size(log.data) && [t("data"), bytes(log.data, t("data"))],
-  ]);
   const source = el("p", {}, badge(number(log.logIndex)), " ", addressLink(log.address, { isWhole: true }));
-  return el("li", {}, source, decoded ? [described(decoded), folded(t("raw"), raw)] : [raw, abiHint(log.address)]);
+  return el("li", {}, source, logContent(log, transferOf(log)?.standard));
 }
 
 /** @param {Gateway} gateway @param {Transaction} transaction */

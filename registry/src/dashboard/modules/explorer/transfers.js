@@ -5,13 +5,11 @@
 /** @import { Gateway, Log } from "./rpc.js" */
 /** @import { Token, Transfer } from "./tokens.js" */
 import { quantity, word } from "./hex.js";
-import { pageByPosition, scan } from "./paging.js";
+import { LOG_SEARCH, pageByPosition, scan } from "./paging.js";
 import { addressLink, age, blockLink, listing, transactionLink } from "./parts.js";
 import { addTimestamps } from "./rpc.js";
 import { TRANSFER, TRANSFER_BATCH, TRANSFER_SINGLE, moved, readTokens, tokenLink, transferOf } from "./tokens.js";
 
-/** The index skips blocks without a match, so a window may be wide: 14 requests cover 100 million blocks. */
-const SEARCH = { maxWidth: 2 ** 26, requests: 30 };
 
 /** Returns the topic filters for a holder's transfers, or for all. ERC-1155 names an operator first. @param {string | undefined} holder */
 function filters(holder) {
@@ -55,7 +53,7 @@ export function findTransfers(gateway, range, { token, holder, enough }) {
     const logs = new Map(found.flat().map((log) => [`${log.blockNumber}.${log.logIndex}`, log]));
     return [...logs.values()].flatMap((log) => transferOf(log) ?? []);
   };
-  return scan(gateway, range, { ...SEARCH, enough }, read);
+  return scan(gateway, range, { ...LOG_SEARCH, enough }, read);
 }
 
 /** Returns a page of those transfers. @param {Gateway} gateway @param {URLSearchParams} query @param {{token?: string, holder?: string}} wanted */

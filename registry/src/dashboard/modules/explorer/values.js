@@ -3,9 +3,10 @@
 
 /** @import { Value } from "./decode.js" */
 /** @import { Decoded } from "./library.js" */
-import { el } from "../dom.js";
+/** @import { Log } from "./rpc.js" */
+import { el, pairs } from "../dom.js";
 import { size } from "./hex.js";
-import { decodeData } from "./library.js";
+import { decodeData, decodeEvent } from "./library.js";
 import { addressLink, aside, bytes, folded, note } from "./parts.js";
 import { hasText, phrase, t } from "./texts.js";
 import { untrusted } from "./untrusted.js";
@@ -31,7 +32,7 @@ export function valueList(values) {
   return values.length ? el("dl", { class: "values" }, rows) : null;
 }
 
-/** @param {Decoded} decoded @returns {HTMLElement} */
+/** @param {Pick<Decoded, "entry">} decoded @returns {HTMLElement} */
 export const signature = ({ entry }) => el("code", {}, el("strong", {}, entry.name), entry.signature.slice(entry.name.length));
 
 /** Shows what was decoded, and by which ABI: a selector alone proves nothing. @param {Decoded} decoded @returns {HTMLElement} */
@@ -41,6 +42,16 @@ export const described = (decoded) =>
 /** Offers to add the ABI of a contract. @param {string | null} address */
 export const abiHint = (address) =>
   note(phrase("not_decoded", { link: el("a", { href: address ? `#/abis?address=${address}` : "#/abis" }, t("add_its_abi")) }));
+
+/** Shows a log as an event, or raw. @param {Log} log @param {string | undefined} standard @param {string} [implementation] of a proxy */
+export function logContent(log, standard, implementation) {
+  const decoded = decodeEvent(log, standard, implementation);
+  const raw = pairs([
+    log.topics.length && [t("topics"), log.topics.map((topic) => el("div", { class: "mono" }, topic))],
+    size(log.data) && [t("data"), bytes(log.data, t("data"))],
+  ]);
+  return decoded ? [described(decoded), folded(t("raw"), raw)] : [raw, abiHint(implementation ?? log.address)];
+}
 
 /** Shows what a call reverted with. @param {string} output @param {string | null} address @returns {HTMLElement} */
 export function revertData(output, address) {

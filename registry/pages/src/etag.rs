@@ -4,12 +4,12 @@ use axum::http::{HeaderMap, header};
 use sha2::{Digest, Sha256};
 
 /// Returns the tag of a body.
-pub(super) fn of(body: &str) -> String {
+pub fn of(body: &str) -> String {
     format!("\"{}\"", &hex::encode(Sha256::digest(body))[..32])
 }
 
 /// Returns whether the client holds the body with this tag.
-pub(super) fn is_cached(headers: &HeaderMap, current: &str) -> bool {
+pub fn is_cached(headers: &HeaderMap, current: &str) -> bool {
     let cached = headers.get(header::IF_NONE_MATCH);
     let cached = cached.and_then(|tags| tags.to_str().ok());
     cached.is_some_and(|tags| {

@@ -1,0 +1,135 @@
+//! The files, which are part of this program.
+
+use std::sync::LazyLock;
+
+use crate::etag;
+
+/// Path below which the pages find their files.
+const FILES_PATH: &str = "/dashboard/";
+const HTML: &str = "text/html; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// A page, or a file that a page loads.
+#[derive(Debug)]
+pub struct File {
+    name: &'static str,
+    pub(crate) media_type: &'static str,
+    pub(crate) text: &'static str,
+    /// Entity tag, which changes with the text.
+    pub(crate) tag: String,
+}
+
+impl File {
+    /// Returns the file that a page loads from this path.
+    pub fn at(path: &str) -> Option<&'static Self> {
+        let name = path.strip_prefix(FILES_PATH)?;
+        LOADED.iter().find(|file| file.name == name)
+    }
+
+    fn new(name: &'static str, media_type: &'static str, text: &'static str) -> Self {
+        Self {
+            name,
+            media_type,
+            text,
+            tag: etag::of(text),
+        }
+    }
+}
+
+macro_rules! included {
+    ($name:expr, $media_type:expr) => {
+        File::new(
+            $name,
+            $media_type,
+            include_str!(concat!("../../src/dashboard/", $name)),
+        )
+    };
+}
+
+macro_rules! modules {
+    ($($name:literal),* $(,)?) => {
+        [$(included!(concat!("modules/", $name, ".js"), SCRIPT)),*]
+    };
+}
+
+/// The registry's page, of which the explorer is one view.
+pub static DASHBOARD: LazyLock<File> = LazyLock::new(|| included!("index.html", HTML));
+/// The reference of the registry's API.
+pub static REFERENCE: LazyLock<File> = LazyLock::new(|| included!("reference.html", HTML));
+/// The explorer as a page of its own.
+pub(crate) static EXPLORER: LazyLock<File> = LazyLock::new(|| included!("explorer.html", HTML));
+
+static LOADED: LazyLock<Vec<File>> = LazyLock::new(|| {
+    let looks = [
+        included!("style.css", STYLE),
+        included!("explorer.css", STYLE),
+        included!("icon.svg", "image/svg+xml"),
+    ];
+    let dashboard = modules![
+        "main",
+        "access",
+        "chain",
+        "chart",
+        "codes_vi",
+        "dom",
+        "format",
+        "gateway",
+        "history",
+        "incidents",
+        "language",
+        "live",
+        "network",
+        "nodes",
+        "operate",
+        "overview",
+        "plots",
+        "reference",
+        "texts_en",
+        "texts_vi",
+        "timeline",
+    ];
+    let explorer = modules![
+        "explorer/abi",
+        "explorer/abis",
+        "explorer/address",
+        "explorer/artifacts",
+        "explorer/authorizations",
+        "explorer/balances",
+        "explorer/block",
+        "explorer/consensus",
+        "explorer/console",
+        "explorer/decode",
+        "explorer/encode",
+        "explorer/epochs",
+        "explorer/events",
+        "explorer/explorer",
+        "explorer/hex",
+        "explorer/keccak",
+        "explorer/latest",
+        "explorer/library",
+        "explorer/lists",
+        "explorer/paging",
+        "explorer/parts",
+        "explorer/pool",
+        "explorer/proof",
+        "explorer/proxy",
+        "explorer/read",
+        "explorer/rpc",
+        "explorer/sign_in",
+        "explorer/standalone",
+        "explorer/standards",
+        "explorer/texts",
+        "explorer/texts_en",
+        "explorer/texts_vi",
+        "explorer/token",
+        "explorer/tokens",
+        "explorer/trace",
+        "explorer/transaction",
+        "explorer/transfers",
+        "explorer/untrusted",
+        "explorer/values",
+        "explorer/wallet",
+    ];
+    looks.into_iter().chain(dashboard).chain(explorer).collect()
+});
