@@ -82,6 +82,13 @@ async fn a_saved_json_rpc_response_is_taken_for_its_result() {
             &json!({ "jsonrpc": "2.0", "id": 1, member: value }).to_string(),
         );
     };
+    let response = json!({ "jsonrpc": "2.0", "id": 1, "result": proof });
+    home.write("p.json", &json!([response]).to_string());
+    assert_eq!(home.json(&verify).await["verified"], true);
+    home.write("p.json", &json!([response, response]).to_string());
+    home.fail(&verify, 1, &["a list of 2 elements", "JSON-RPC batch"])
+        .await;
+
     save("result", proof);
     assert_eq!(home.json(&verify).await["verified"], true);
     save("result", Value::Null);

@@ -12,8 +12,27 @@ struct Response<'a> {
     error: Option<IgnoredAny>,
 }
 
-/// Returns the result of a JSON-RPC response, and any other text as it is.
+/// Returns the result of a JSON-RPC response, also as the only one of a batch, and any other text
+/// as it is.
 pub(super) fn unwrapped(text: &str) -> Result<&str, ProofError> {
+    if !text.trim_start().starts_with('[') {
+        return result_in(text);
+    }
+    if let Ok([only]) = serde_json::from_str::<[&RawValue; 1]>(text) {
+        return result_in(only.get());
+    }
+
+    let Ok(batch) = serde_json::from_str::<Vec<IgnoredAny>>(text) else {
+        return Ok(text);
+    };
+    let detail = format!(
+        "it is a list of {} elements, such as the response to a JSON-RPC batch; save each proof in a file of its own",
+        batch.len()
+    );
+    Err(ProofError::Malformed { detail })
+}
+
+fn result_in(text: &str) -> Result<&str, ProofError> {
     let response = serde_json::from_str::<Response<'_>>(text).ok();
     let Some(response) = response.filter(|response| response.jsonrpc.is_some()) else {
         return Ok(text);
