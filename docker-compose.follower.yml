@@ -49,6 +49,7 @@ x-follower-settings: &follower-settings
   TLS_CERT_FILE:
   TLS_KEY_FILE:
   TRUSTED_BLOCK:
+  WAIT_FOR_FINALITY:
 
 x-required-settings: &required-settings
   FOLLOW: ${FOLLOW:?set it to the JSON-RPC URLs of the upstreams}

@@ -70,6 +70,7 @@ x-gateway-settings: &gateway-settings
   RUST_LOG:
   TLS_CERT_FILE:
   TLS_KEY_FILE:
+  WAIT_FOR_FINALITY:
 
 x-registry-settings: &registry-settings
   ADMIN_TOKEN_FILE:
@@ -87,6 +88,7 @@ x-registry-settings: &registry-settings
   BACKUP_PASSWORD_FILE:
   BACKUP_URL:
   CA_FILE:
+  DEV_CHAIN_ID:
   DISK_FORECAST_WINDOW:
   DOCKER_IMAGE:
   DOCKER_NETWORK:

@@ -10,6 +10,7 @@
 //! refuses to seal, because the chain may still be alive. On a healthy chain, either blocks or
 //! heartbeats between the validators must renew the veto before it expires.
 
+mod development;
 mod excerpt;
 mod template;
 
@@ -18,6 +19,9 @@ use std::{num::NonZeroU64, ops::RangeInclusive, time::Duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use development::{
+    DEVELOPMENT_MODE_FIELD, KEYLESS_DEPLOYMENTS, KeylessDeployment, is_development_chain,
+};
 pub use excerpt::GenesisExcerpt;
 pub use template::{
     DEFAULT_BATCH_TIMEOUT_MS, GenesisDifference, GenesisTemplate, MAX_TEMPLATE_BYTES,
@@ -400,6 +404,15 @@ pub struct AxolotlGenesis {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub has_development_defaults: bool,
+    /// Whether this is a development chain, as every chain with ID 7777 is: gateways sign for the
+    /// development accounts, and the registry kills nodes on request. It needs an oldest release
+    /// of 0.7, and an import drops it.
+    #[serde(
+        rename = "developmentMode",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_marked_for_development: bool,
 }
 
 fn default_leader_term_blocks() -> u64 {
@@ -543,6 +556,12 @@ impl GenesisDocument {
         is_legacy(&self.json["axolotl"])
     }
 
+    /// Returns whether this is a development chain: see [`is_development_chain`].
+    pub fn is_development(&self) -> bool {
+        let is_marked = self.axolotl_section.is_marked_for_development;
+        is_development_chain(Some(self.chain.id.0), is_marked)
+    }
+
     /// Returns the `axolotl` object.
     pub fn axolotl(&self) -> &AxolotlGenesis {
         &self.axolotl_section
@@ -679,7 +698,7 @@ impl AxolotlGenesis {
         self.check_timing()?;
         self.check_governance()?;
         self.check_leader_terms()?;
-        self.check_account_rules()?;
+        self.check_oldest_release()?;
         self.check_size_limits()
     }
 
@@ -797,10 +816,21 @@ impl AxolotlGenesis {
         Ok(())
     }
 
-    fn check_account_rules(&self) -> Result<(), GenesisError> {
-        if self.account_rules.is_some() && self.oldest_release < Some(OldestRelease::V0_7) {
+    /// Returns the path of a field that is set, and that releases before 0.7 do not know.
+    fn field_needing_0_7(&self) -> Option<&'static str> {
+        if self.account_rules.is_some() {
+            return Some("axolotl.accountRules");
+        }
+        self.is_marked_for_development
+            .then_some("axolotl.developmentMode")
+    }
+
+    fn check_oldest_release(&self) -> Result<(), GenesisError> {
+        if let Some(field) = self.field_needing_0_7()
+            && self.oldest_release < Some(OldestRelease::V0_7)
+        {
             let fault = GenesisFieldFault::NeedsRelease(OldestRelease::V0_7);
-            return Err(field_error("axolotl.accountRules", fault));
+            return Err(field_error(field, fault));
         }
         Ok(())
     }

@@ -711,6 +711,13 @@ pub struct StatusResponse {
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.
     pub chain_id: Option<u64>,
+    /// Whether the genesis marks the chain as a development chain. Chain 7777 is one in any case.
+    #[serde(
+        rename = "development_mode",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_marked_for_development: bool,
     /// The key with which this registry signs records and directives. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<crate::Authority>,

@@ -8,6 +8,7 @@ use std::{
 
 use axolotl_common::{
     Epoch, Hash, Height, Origin,
+    genesis::is_development_chain,
     head_mark::{HEAD_HEADER, HeadMark},
     json,
     registry_api::NodeList,
@@ -58,6 +59,8 @@ const MAX_STATUS_BYTES: usize = 4 << 20;
 struct NodeStatus {
     peer_id: String,
     chain_id: Option<u64>,
+    #[serde(default)]
+    development_mode: bool,
     genesis_hash: Option<Hash>,
     height: Height,
     epoch: Epoch,
@@ -206,6 +209,7 @@ pub(crate) struct Client {
     /// Set from disk, or by the first node that answers.
     genesis: OnceLock<Hash>,
     chain_id: OnceLock<u64>,
+    is_development: OnceLock<bool>,
     origin: OnceLock<Origin>,
 }
 
@@ -230,6 +234,7 @@ impl Client {
             node_token,
             genesis: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
+            is_development: OnceLock::new(),
             origin: OnceLock::new(),
         })
     }
@@ -242,6 +247,11 @@ impl Client {
     /// Returns the id of the chain; 0 until a node has answered.
     pub(crate) fn chain_id(&self) -> u64 {
         self.chain_id.get().copied().unwrap_or(0)
+    }
+
+    /// Returns whether a node has shown that this is a development chain.
+    pub(crate) fn is_development(&self) -> bool {
+        self.is_development.get() == Some(&true)
     }
 
     /// Returns the height at which the chain begins, once a node has answered.
@@ -417,6 +427,8 @@ impl Client {
             }
             if let Some(id) = status.chain_id {
                 self.chain_id.get_or_init(|| id);
+                self.is_development
+                    .get_or_init(|| is_development_chain(Some(id), status.development_mode));
             }
             self.origin.get_or_init(|| status.origin);
             node.lanes.set_open(lanes);

@@ -29,7 +29,7 @@ use axolotl_settings::{
     path::is_pipe,
     value,
 };
-use clap::Args;
+use clap::{ArgAction, Args};
 use reqwest::Url;
 
 /// Default address of the registry.
@@ -158,8 +158,18 @@ pub struct GatewayArgs {
     )]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY))]
     pub receipt_delay: Duration,
+    /// Answer a send only when its transaction is final, so that the next read shows it: `true` or `false`. One that cannot
+    /// be mined yet is answered at once, and any other after 30s at most.
+    #[arg(
+        long,
+        env = "WAIT_FOR_FINALITY",
+        default_value = "false",
+        value_name = "BOOL"
+    )]
+    #[arg(value_parser = value::boolean(), action = ArgAction::Set)]
+    pub wait_for_finality: bool,
     /// Sign for the ten development accounts, whose keys are public (eth_accounts, eth_sendTransaction, the faucet):
-    /// `auto` on chain 7777, `always` or `never`.
+    /// `auto` on a development chain, `always` or `never`.
     #[arg(
         long,
         env = "DEV_ACCOUNTS",
@@ -209,7 +219,7 @@ fn default_stop_delay(sources: &Sources) -> Duration {
 /// When the gateway signs for the development accounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DevAccounts {
-    /// On the development chain.
+    /// On a development chain.
     Auto,
     /// On every chain.
     Always,
@@ -236,15 +246,13 @@ impl HistoryUrl {
     /// refused, because a supervisor starts the process in another directory than its user's.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
-        if text.starts_with('/') {
+        if Path::new(text).is_absolute() {
             return Some(Self::Directory(text.into()));
         }
-        if text.starts_with("file:///") {
-            return Url::parse(text)
-                .ok()?
-                .to_file_path()
-                .ok()
-                .map(Self::Directory);
+        if let Ok(url) = Url::parse(text)
+            && url.scheme() == "file"
+        {
+            return url.to_file_path().ok().map(Self::Directory);
         }
         http_url::parse(text).map(Self::Node)
     }
@@ -290,6 +298,7 @@ pub struct Config {
     /// Read at each use: the registry may create it later.
     pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) receipt_delay: Duration,
+    pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts: DevAccounts,
     pub(crate) tls: Option<ServerTls>,
     pub(crate) trust: Trust,
@@ -400,6 +409,7 @@ impl Service for GatewayArgs {
             node_token: self.node_token.and_then(|path| node_token(&path, faults)),
             read_token_file: self.read_token_file,
             receipt_delay: self.receipt_delay,
+            waits_for_finality: self.wait_for_finality,
             dev_accounts: self.dev_accounts,
             tls: faults
                 .check_transient("TLS_CERT_FILE, TLS_KEY_FILE", tls)

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::{
     call::{Call, Sent, request},
+    finality::FinalityWait,
     relay::{Relay, Route},
     reply::{Refused, Reply},
     signable::{Unsignable, check, type_of},
@@ -94,6 +95,7 @@ fn signature(signed: alloy_signer::Result<Signature>) -> Result<Value, Refused> 
 pub(crate) struct Signer<'a> {
     pub(crate) accounts: &'a Accounts,
     pub(crate) relay: &'a Relay,
+    pub(crate) finality: Option<&'a FinalityWait>,
 }
 
 impl Signer<'_> {
@@ -163,7 +165,7 @@ impl Signer<'_> {
             Err(refused) => return Reply::refused(id, &refused),
         };
         // Two calls at once must not get one nonce.
-        let _turn = account.turn.lock().await;
+        let turn = account.turn.lock().await;
         let signed = self.complete(transaction).await;
         let signed = signed.and_then(|(_, transaction)| sign_transaction(account, transaction));
         let raw = match signed {
@@ -182,7 +184,15 @@ impl Signer<'_> {
             &json!([raw]),
         );
         let submission = Submission::new(self.relay, id, &text, &sent, ticket);
-        submission.send(&self.relay.nodes.shown(), false).await
+        let mut reply = submission.send(&self.relay.nodes.shown(), false).await;
+        drop(turn);
+
+        if let Some(finality) = self.finality {
+            finality
+                .hold_back(self.relay, vec![(&sent, &mut reply)])
+                .await;
+        }
+        reply
     }
 
     /// Fills in what a transaction lacks, as wallets do. Returns its sender, too.
@@ -312,6 +322,14 @@ mod tests {
             assert_eq!(account.signer.address().to_string(), expected);
         }
         assert!(accounts.get(&Address::ZERO).is_err());
+    }
+
+    #[test]
+    fn each_funded_sender_deploys_its_contract_with_its_first_transaction() {
+        for known in axolotl_common::genesis::KEYLESS_DEPLOYMENTS {
+            let sender: Address = known.sender.parse().unwrap();
+            assert_eq!(format!("{:#x}", sender.create(0)), known.contract);
+        }
     }
 
     #[test]

@@ -68,6 +68,8 @@ pub struct EmbeddedConfig {
     pub origins: Origins,
     /// How long clients cache a nonce.
     pub receipt_delay: Duration,
+    /// Whether a send is answered only when its transaction is final.
+    pub waits_for_finality: bool,
     /// The node of the old chain, if the operator has named one.
     pub history_url: Option<HistoryUrl>,
     /// Whose certificates count for that node, beside the system's.
@@ -130,6 +132,7 @@ impl Embedded {
                 origins: config.origins,
                 access: config.access,
                 receipt_delay: config.receipt_delay,
+                waits_for_finality: config.waits_for_finality,
                 dev_accounts: DevAccounts::Never,
                 connections,
                 history,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256};
-use axolotl_common::{genesis::DEV_CHAIN_ID, head_mark::HeadMark};
+use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     answers::AnswerBudget,
     envelope::unknown_method,
@@ -38,6 +38,7 @@ use crate::{
     client::Client,
     config::{Config, DevAccounts},
     dev::{Accounts, Signer},
+    finality::FinalityWait,
     freshness::Freshness,
     history::History,
     lookups, outbox,
@@ -86,6 +87,7 @@ pub(crate) struct Parts {
     pub(crate) access: RpcAccess,
     pub(crate) republishing: Option<Republishing>,
     pub(crate) receipt_delay: Duration,
+    pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts: DevAccounts,
     /// The connections of clients. One that leaves its answer unread is closed to free memory.
     pub(crate) connections: Arc<Connections>,
@@ -110,6 +112,8 @@ pub(crate) struct Shared {
     /// Cancelled when the gateway shuts down.
     pub(crate) closing: CancellationToken,
     pub(crate) receipts: Receipts,
+    /// `None` unless sends wait until they are final.
+    finality: Option<FinalityWait>,
     shedder: SharedShedder,
     filters: Filters<PoolFilter>,
     subscriptions: Subscriptions,
@@ -151,6 +155,7 @@ impl Gateway {
             access: config.access.clone(),
             republishing: config.republishing(),
             receipt_delay: config.receipt_delay,
+            waits_for_finality: config.waits_for_finality,
             dev_accounts: config.dev_accounts,
             connections,
             history: history.transpose()?,
@@ -184,6 +189,9 @@ impl Gateway {
             // The rest is left to HTTP.
             websockets: SocketPlaces::new(max_connections() / 4 * 3),
             receipts: Receipts::new(Arc::clone(&blocks), parts.receipt_delay),
+            finality: parts
+                .waits_for_finality
+                .then(|| FinalityWait::new(Arc::clone(&blocks))),
             blocks,
             pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             history: parts.history.map(Arc::new),
@@ -208,13 +216,14 @@ impl Gateway {
     /// Returns the signer of the development accounts, where it is enabled.
     pub(crate) fn signer(&self) -> Option<Signer<'_>> {
         let is_enabled = match self.dev_accounts {
-            DevAccounts::Auto => self.relay.client.chain_id() == DEV_CHAIN_ID,
+            DevAccounts::Auto => self.relay.client.is_development(),
             DevAccounts::Always => true,
             DevAccounts::Never => false,
         };
         is_enabled.then_some(Signer {
             accounts: &self.accounts,
             relay: &self.relay,
+            finality: self.finality.as_ref(),
         })
     }
 
@@ -389,8 +398,25 @@ impl Gateway {
                 };
                 run.iter().map(refuse).collect()
             }
-            _ => Box::pin(batch::send(&self.relay, run, &seen)).await,
+            _ => Box::pin(self.send_run(run, &seen)).await,
         }
+    }
+
+    /// Sends a run of transactions. All are sent before any is waited for, since an earlier one may
+    /// need the nonce of a later one.
+    async fn send_run(&self, run: &[Call], seen: &HeadMark) -> Vec<Reply> {
+        let mut replies = batch::send(&self.relay, run, seen).await;
+
+        if let Some(finality) = &self.finality {
+            let mut sends = Vec::new();
+            for (call, reply) in run.iter().zip(&mut replies) {
+                if let Kind::Send(sent) = &call.kind {
+                    sends.push((sent, reply));
+                }
+            }
+            finality.hold_back(&self.relay, sends).await;
+        }
+        replies
     }
 
     async fn answer_one(&self, call: &Call, caller: &Caller, seen: HeadMark) -> Reply {
@@ -454,8 +480,11 @@ impl Gateway {
             Kind::Send(sent) => {
                 let submission =
                     Submission::new(relay, id, &call.text, sent, call.ticket.as_deref());
-                let reply = submission.send(&seen, false).await;
+                let mut reply = submission.send(&seen, false).await;
                 admission::settle(call, &reply);
+                if let Some(finality) = &self.finality {
+                    Box::pin(finality.hold_back(relay, vec![(sent, &mut reply)])).await;
+                }
                 return Ok(reply);
             }
             Kind::SendAndWait(sent) => {

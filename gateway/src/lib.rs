@@ -8,6 +8,7 @@
 //! gateway                                   dispatches each call
 //! admission, shedder, ticket                sheds transactions under overload
 //! submit, batch, receipts, nonce_cache      sends and their receipts
+//! finality                                  holds a send back until it is final, on request
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! history                                   blocks below the origin, from a node of the old chain
 //! lookups, floor                            errors in place of `null` while history is missing
@@ -47,6 +48,7 @@ mod config;
 mod dev;
 mod embedded;
 mod feed;
+mod finality;
 mod floor;
 mod freshness;
 #[doc(hidden)]

@@ -1,7 +1,9 @@
 //! The gateway before nodes that fail on purpose.
 
 mod batches;
+mod explorer;
 mod feeds;
+mod finality;
 mod floor;
 mod freshness;
 mod heads;
@@ -91,6 +93,14 @@ struct Chain {
     reserve_for: Option<&'static str>,
     /// If set, it leaves probes unanswered, and counts them.
     ignored_probes: Option<usize>,
+    /// Transactions of `pool` that are in blocks.
+    mined_count: usize,
+    /// Why the others wait, if it knows them.
+    wait_reason: Option<&'static str>,
+    /// Why it has dropped the others, if it has.
+    drop_reason: Option<&'static str>,
+    /// Times that it was asked why a transaction waits.
+    wait_reads: usize,
 }
 
 /// A node that answers what the gateway asks.
@@ -227,6 +237,14 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
         "eth_gasPrice" | "eth_maxPriorityFeePerGas" => json!("0x1"),
         "eth_getBalance" => params[0].clone(),
         "eth_estimateGas" => json!("0x5208"),
+        "txpool_waiting" => {
+            chain.wait_reads += 1;
+            json!(chain.wait_reason.map(|reason| json!({ "reason": reason })))
+        }
+        "txpool_dropped" => json!(chain.drop_reason.map(|reason| json!({ "reason": reason }))),
+        "eth_getTransactionCount" if params[1] == "latest" => {
+            json!(format!("{:#x}", chain.mined_count))
+        }
         "eth_getTransactionCount" => json!(format!("{:#x}", chain.pool.len())),
         "eth_sendRawTransaction" => {
             let raw: Data = serde_json::from_value(params[0].clone()).unwrap();

@@ -118,6 +118,7 @@ impl Node {
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             supported_versions: VERSIONS,
             chain_id: Some(spec.chain.id.0),
+            is_marked_for_development: spec.genesis.axolotl().is_marked_for_development,
             genesis_hash: Some(spec.chain.genesis_hash),
             height: head.height(),
             head_hash: Some(Hash(head.hash.0)),

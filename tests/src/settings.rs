@@ -108,6 +108,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "AUTHORITY_PUBLIC_KEY"
         | "BACKUP_URL"
         | "BOOTSTRAP_PEERS"
+        | "DEV_CHAIN_ID"
         | "DOCKER_JOIN_VOLUME"
         | "FOLLOW"
         | "GATEWAY_URL"

@@ -79,10 +79,19 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         ));
     }
     let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null), None).await;
+    let waiting = match receipt {
+        Some(_) => None,
+        // A node of release 0.6 lacks the method, and a token may exclude it.
+        None => node.by_hash("txpool_waiting", hash).await.ok().flatten(),
+    };
+
     if args.output.json {
         let mut document = json!({ "transaction": transaction, "receipt": receipt });
         if let Some(failure) = failure {
             document["failure"] = json!(failure);
+        }
+        if let Some(waiting) = waiting {
+            document["waiting"] = waiting;
         }
         output::print_json(&document)?;
         return Ok(ExitCode::SUCCESS);
@@ -97,8 +106,31 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         ),
     }
     lines.extend(failure.map(|failure| ("Reason", failure)));
+    lines.extend(waiting.map(|waiting| ("Waits for", awaited(&waiting))));
     output::print(&table::facts(&lines))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Says what a pooled transaction waits for, given the answer of `txpool_waiting`.
+fn awaited(waiting: &Value) -> String {
+    let nonce = quantity(&waiting["expectedNonce"]).unwrap_or_default();
+
+    match waiting["reason"].as_str().unwrap_or("unknown") {
+        "next_in_line" => "the next block that has room".to_owned(),
+        "nonce_gap" => format!(
+            "nonce {nonce}, which is missing. Send a transaction with it; after a wipe of the chain, reset the wallet's account"
+        ),
+        "fee_below_base_fee" => "a lower base fee; or replace it with a higher fee cap".to_owned(),
+        "insufficient_funds" => {
+            "funds: the balance does not cover it after the sender's earlier transactions"
+                .to_owned()
+        }
+        "slow_execution" => "a block of its own, because it is slow to execute".to_owned(),
+        "behind_earlier" => {
+            format!("the sender's transaction with nonce {nonce}, which is held up")
+        }
+        other => printable(other).into_owned(),
+    }
 }
 
 /// Returns why the transaction of a receipt failed, if it did. Where the receipt has no revert data, or only its beginning,

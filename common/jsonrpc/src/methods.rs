@@ -105,7 +105,8 @@ pub fn routing(method: &str) -> Option<Routing> {
         "eth_getTransactionByHash"
         | "eth_getRawTransactionByHash"
         | "debug_getRawTransaction"
-        | "txpool_dropped" => Routing::Transaction,
+        | "txpool_dropped"
+        | "txpool_waiting" => Routing::Transaction,
         "eth_getTransactionReceipt" => Routing::Receipt,
         "eth_newFilter" => Routing::Filter(FilterCall::NewLogs),
         "eth_newBlockFilter" => Routing::Filter(FilterCall::NewBlocks),

@@ -8,6 +8,7 @@
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
 //! | [`dns`] | name lookups that pass over a slow name server |
 //! | [`duty_cycle`] | background work that keeps to a share of a core |
+//! | [`free_port`] | a port for a process that is about to start |
 //! | [`host_names`] | names by which browsers may call a server |
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
@@ -41,6 +42,7 @@ pub mod besu_probe;
 pub mod control_socket;
 pub mod dns;
 pub mod duty_cycle;
+pub mod free_port;
 pub mod host_names;
 pub mod http_client;
 pub mod http_server;

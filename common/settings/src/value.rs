@@ -81,9 +81,20 @@ pub fn port() -> ValueParser {
     parsed::<u16>("a port, 0 to 65535")
 }
 
+/// Where the ports of nodes may begin.
+const PORT_BASES: RangeInclusive<u16> = 1_024..=65_000;
+
 /// Parses the first of the ports that nodes get.
 pub fn port_base() -> ValueParser {
-    within("a port", 1_024_u16..=65_000)
+    within("a port", PORT_BASES)
+}
+
+/// As [`port_base`]; with 0, the system chooses each port.
+pub fn port_base_or_any() -> ValueParser {
+    expecting("a port, 1024 to 65000, or 0 for free ports", |text| {
+        let port: u16 = text.parse().ok()?;
+        (port == 0 || PORT_BASES.contains(&port)).then_some(port)
+    })
 }
 
 /// Parses an IP address.

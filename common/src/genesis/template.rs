@@ -12,8 +12,8 @@ use serde_json::{Map, Value, json};
 
 use super::{
     AxolotlGenesis, ConsensusTiming, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
-    GenesisDocument, GenesisError, GenesisFieldFault, chain_config, check_numbers, dev_alloc,
-    field_error, text_after_accounts,
+    DEVELOPMENT_MODE_FIELD, GenesisDocument, GenesisError, GenesisFieldFault, chain_config,
+    check_numbers, dev_alloc, development::fund_tools, field_error, text_after_accounts,
 };
 use crate::{
     crypto::PublicKey,
@@ -206,6 +206,34 @@ impl GenesisTemplate {
         }
     }
 
+    /// Makes this the template of a development chain with another chain ID.
+    #[must_use]
+    pub fn in_development_mode(mut self, chain_id: u64) -> Self {
+        self.ethereum_fields
+            .insert("config".to_owned(), chain_config(chain_id));
+        self.axolotl_fields
+            .insert(DEVELOPMENT_MODE_FIELD.to_owned(), true.into());
+        self
+    }
+
+    /// Funds the accounts that development tools expect, unless the accounts are in a file.
+    #[must_use]
+    pub fn funding_tools(mut self) -> Self {
+        if let Some(alloc) = self.alloc_mut() {
+            fund_tools(alloc);
+        }
+        self
+    }
+
+    /// Returns the top-level fields of the genesis, given whether it is marked for development.
+    fn ethereum_fields_of_genesis(&self, is_marked: bool) -> Map<String, Value> {
+        let mut fields = self.ethereum_fields.clone();
+        if is_marked && let Some(Value::Object(alloc)) = fields.get_mut("alloc") {
+            fund_tools(alloc);
+        }
+        fields
+    }
+
     /// Returns the keys that the template's owners list as the first validators. The list is empty
     /// if there are no owners, or if they are malformed, which [`Self::build_genesis`] reports.
     pub fn validator_keys(&self) -> Vec<PublicKey> {
@@ -240,7 +268,7 @@ impl GenesisTemplate {
             field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
 
-        if axolotl.account_rules.is_some() {
+        if axolotl.field_needing_0_7().is_some() {
             axolotl.oldest_release.get_or_insert(OldestRelease::V0_7);
         }
 
@@ -250,7 +278,7 @@ impl GenesisTemplate {
             axolotl.uses_compact_storage = true;
         }
 
-        let mut document = self.ethereum_fields.clone();
+        let mut document = self.ethereum_fields_of_genesis(axolotl.is_marked_for_development);
         let gas_limit = default_gas_limit(&axolotl.timing);
         for (field, value) in [("timestamp", timestamp), ("gasLimit", gas_limit)] {
             document
@@ -289,6 +317,10 @@ impl GenesisTemplate {
                 .or_insert(DEFAULT_EXIT_VETO_MS.into());
         }
 
+        if axolotl.get(DEVELOPMENT_MODE_FIELD) == Some(&true.into()) {
+            axolotl.entry("development").or_insert(true.into());
+        }
+
         axolotl
             .entry("maxLogBytes")
             .or_insert(DEFAULT_MAX_LOG_BYTES.into());
@@ -321,7 +353,14 @@ impl GenesisTemplate {
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
 
-        let mut template = self.ethereum_fields.clone();
+        // `genesis template --dev` of earlier releases wrote no marker. A script that regenerates
+        // its template must still match the chain that it created then.
+        let is_marked = chain.axolotl().is_marked_for_development;
+        if !is_marked {
+            axolotl.remove(DEVELOPMENT_MODE_FIELD);
+        }
+
+        let mut template = self.ethereum_fields_of_genesis(is_marked);
         template.insert("axolotl".to_owned(), axolotl.into());
 
         let mut differences = Vec::new();
@@ -547,6 +586,40 @@ mod tests {
                 .iter()
                 .all(|address| alloc.contains_key(*address))
         );
+    }
+
+    #[test]
+    fn only_the_marker_or_chain_7777_makes_a_development_chain() {
+        for (chain_id, axolotl, expected) in [
+            (31_337, json!({ "developmentMode": true }), true),
+            (31_337, json!({ "development": true }), false),
+            (31_337, json!({}), false),
+            (DEV_CHAIN_ID, json!({}), true),
+        ] {
+            let own = json!({ "config": chain_config(chain_id), "alloc": {}, "axolotl": axolotl });
+            let chain = form(&template(&own).unwrap()).unwrap();
+            assert_eq!(chain.is_development(), expected, "{chain_id} {axolotl}");
+        }
+    }
+
+    #[test]
+    fn a_marked_template_funds_the_tools_and_matches_its_chain_and_that_of_release_0_6() {
+        let own_sender = "3FAB184622Dc19b6109349B94811493BF2a45362";
+        let alloc = json!({ own_sender: { "balance": "0x5" } });
+        let mut own = json!({ "config": chain_config(31_337), "alloc": alloc, "axolotl": {} });
+        let unmarked_chain = form(&template(&own).unwrap()).unwrap();
+        own["axolotl"]["developmentMode"] = true.into();
+        let marked = template(&own).unwrap();
+
+        let chain = form(&marked).unwrap();
+
+        let accounts = chain.value()["alloc"].as_object().unwrap();
+        assert_eq!(accounts.len(), 7, "six senders and the zero address");
+        assert_eq!(accounts[own_sender]["balance"], "0x5");
+        assert!(chain.axolotl().has_development_defaults);
+        assert_eq!(chain.axolotl().oldest_release, Some(OldestRelease::V0_7));
+        assert_eq!(marked.differences(&chain), []);
+        assert_eq!(marked.differences(&unmarked_chain), []);
     }
 
     #[test]

@@ -36,6 +36,13 @@ pub struct NodeSelfStatus {
     pub supported_versions: SupportedVersions,
     /// Chain id, once the genesis is known.
     pub chain_id: Option<u64>,
+    /// Whether the genesis marks the chain as a development chain. Chain 7777 is one in any case.
+    #[serde(
+        rename = "development_mode",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_marked_for_development: bool,
     /// Hash of the genesis document.
     pub genesis_hash: Option<Hash>,
     /// Height of the node's head block.

@@ -138,6 +138,10 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             rpc.read(move |rpc| pool::content_from(rpc, &address)).await
         }
         "txpool_dropped" => pool::dropped(rpc, &one_hash(params)?),
+        "txpool_waiting" => {
+            let hash = one_hash(params)?;
+            rpc.read(move |rpc| pool::waiting(rpc, &hash)).await
+        }
         _ => plain(rpc, method, params).await,
     }
 }

@@ -185,7 +185,7 @@ impl Forwarder {
             }
             _ if matches!(
                 method,
-                "txpool_status" | "txpool_dropped" | "axolotl_approveChange"
+                "txpool_status" | "txpool_dropped" | "txpool_waiting" | "axolotl_approveChange"
             ) =>
             {
                 SMALL_BYTES

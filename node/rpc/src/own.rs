@@ -85,6 +85,9 @@ pub(super) fn minimal_status(status: &NodeSelfStatus) -> Value {
     if !status.genesis_height.is_zero() {
         minimal["origin"] = json!(status.genesis_height);
     }
+    if status.is_marked_for_development {
+        minimal["development_mode"] = true.into();
+    }
     minimal
 }
 

@@ -322,6 +322,7 @@ impl NodeHandle for StandIn {
             software_version: "0".into(),
             supported_versions: SupportedVersions::default(),
             chain_id: Some(DEV_CHAIN_ID),
+            is_marked_for_development: false,
             genesis_hash: Some(self.chain.spec().chain.genesis_hash),
             height: Height(head.header.number),
             head_hash: Some(Hash(head.hash.0)),

@@ -16,7 +16,7 @@ use axolotl_settings::{
     marks::{Input, Managed, Secret, Security},
     value,
 };
-use clap::Args;
+use clap::{ArgAction, Args};
 
 /// Each is asked once a second, and may have some large answers under way.
 const MAX_UPSTREAMS: usize = 8;
@@ -50,6 +50,16 @@ pub(super) struct FollowArgs {
     )]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY), add = Managed::OnRequest)]
     receipt_delay: Duration,
+    /// On a follower, answer a send only when its transaction is final, as a gateway does: `true` or `false`. Other nodes
+    /// ignore it.
+    #[arg(
+        long,
+        env = "WAIT_FOR_FINALITY",
+        default_value = "false",
+        value_name = "BOOL"
+    )]
+    #[arg(value_parser = value::boolean(), action = ArgAction::Set, add = Managed::OnRequest)]
+    wait_for_finality: bool,
     /// HTTP proxy for a follower's calls to FOLLOW and HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
     #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = Secret, add = Managed::OnRequest)]
     outbound_proxy: Option<ProxyUrl>,
@@ -79,6 +89,8 @@ pub struct FollowSettings {
     pub history_url: Option<HistoryUrl>,
     /// How long the follower's clients cache a nonce.
     pub receipt_delay: Duration,
+    /// Whether a send is answered only when its transaction is final.
+    pub waits_for_finality: bool,
     /// The proxy on the way to the upstreams and the old node.
     pub outbound: Outbound,
 }
@@ -144,6 +156,7 @@ impl FollowArgs {
             trust,
             history_url: self.history_url,
             receipt_delay: self.receipt_delay,
+            waits_for_finality: self.wait_for_finality,
             outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref())
                 .with_environment(|name| sources.variable(name).is_some()),
         })

@@ -58,6 +58,7 @@ pub(crate) fn front(
         access: config.rpc_access.clone(),
         origins: config.rpc_origins.clone(),
         receipt_delay: settings.receipt_delay,
+        waits_for_finality: settings.waits_for_finality,
         history_url: settings.history_url.clone(),
         trust: settings.trust.clone(),
         outbound: settings.outbound.clone(),

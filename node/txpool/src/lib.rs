@@ -516,6 +516,11 @@ impl TxPool {
         self.pool.lock().adopt(hash)
     }
 
+    /// Returns why a transaction waits: see [`Pool::wait_reason`].
+    pub fn wait_reason(&self, hash: &B256, base_fee: u64) -> Option<WaitReason> {
+        self.pool.lock().wait_reason(hash, base_fee)
+    }
+
     /// Returns a part of the pool, with why each transaction waits: see [`Pool::waiting`].
     pub fn waiting(&self, offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
         self.pool.lock().waiting(offset, limit, base_fee)

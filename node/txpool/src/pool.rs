@@ -229,6 +229,13 @@ impl Pool {
             })
     }
 
+    /// Returns why a transaction waits for a block with this base fee; `None` if it is not here.
+    pub fn wait_reason(&self, hash: &B256, base_fee: u64) -> Option<waiting::WaitReason> {
+        let (sender, _) = self.by_hash.get(hash)?;
+        let mut reasons = waiting::reasons(self.senders.get(sender)?, &self.interrupted, base_fee);
+        reasons.find_map(|(tx, reason)| (tx.hash() == *hash).then_some(reason))
+    }
+
     /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for a block with this base fee.
     pub fn waiting(&self, mut offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
         let mut transactions = Vec::new();

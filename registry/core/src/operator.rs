@@ -5,7 +5,6 @@
 
 use axolotl_common::{
     NodeId,
-    genesis::DEV_CHAIN_ID,
     registry_api::{AcceptedChangeResponse, CodedNotice, NodeState, Notice, UpgradeRequest},
 };
 
@@ -329,8 +328,8 @@ impl OperatorHandler<'_> {
         let Some(chain) = self.cluster.kernel.membership.chain() else {
             return Err(CallRefusal::StillForming.into());
         };
-        let chain_id = chain.genesis_document.chain().id;
-        if chain_id.0 != DEV_CHAIN_ID {
+        if !chain.genesis_document.is_development() {
+            let chain_id = chain.genesis_document.chain().id;
             return Err(CallRefusal::RealChain { chain_id, node }.into());
         }
 

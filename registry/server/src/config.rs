@@ -194,17 +194,18 @@ pub struct ServeArgs {
     /// variables.
     #[arg(long, env = "NODE_ENV")]
     pub node_env: Vec<String>,
-    /// RUNTIME=process: libp2p port of node1; node k uses this port + k - 1, or the next free one.
+    /// RUNTIME=process: libp2p port of node1; node k uses this port + k - 1, or the next free one. With 0, here and for
+    /// the next two settings, the system chooses a port at each start of a node.
     #[arg(long, env = "P2P_PORT_BASE", default_value = "50051")]
-    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
     pub p2p_port_base: u16,
     /// RUNTIME=process: HTTP port of node1.
     #[arg(long, env = "HTTP_PORT_BASE", default_value = "8080")]
-    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
     pub http_port_base: u16,
     /// RUNTIME=process: JSON-RPC port of node1. 8545 is reserved for `axolotl gateway`.
     #[arg(long, env = "RPC_PORT_BASE", default_value = "8546")]
-    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
     pub rpc_port_base: u16,
     /// Observers that the registry starts.
     #[command(flatten)]

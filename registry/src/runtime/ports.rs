@@ -8,6 +8,7 @@ use std::{
     path::Path,
 };
 
+use axolotl_service::free_port;
 use serde::{Deserialize, Serialize};
 
 /// Most ports that are tried.
@@ -15,7 +16,8 @@ const MAX_TRIES: u16 = 1_000;
 /// Node numbers wrap at this many, so that the ports of replaced nodes are used again.
 const WINDOW: u64 = 400;
 
-/// Ports of the node with number 1; node k tries `base + (k - 1) % 400` first.
+/// Ports of the node with number 1; node k tries `base + (k - 1) % 400` first. With a base
+/// of 0 the system chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortBases {
     /// libp2p.
@@ -57,6 +59,11 @@ impl Ports {
     ) -> io::Result<Self> {
         let mut taken = taken.clone();
         let mut first_free = |kept: Option<u16>, base: u16| {
+            // Not the kept port: copies of one home may start at the same moment.
+            if base == 0 {
+                return free_port::reserve(host);
+            }
+
             let from = base.saturating_add((number.saturating_sub(1) % WINDOW) as u16);
             let candidates = (from..=from.saturating_add(MAX_TRIES)).chain(base..from);
             let port = kept

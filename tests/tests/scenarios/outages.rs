@@ -255,7 +255,7 @@ async fn the_replacement_of_an_archive_is_an_archive() -> anyhow::Result<()> {
 
     ensure!(
         voters[0]
-            .call("eth_getBalance", json!([Address::ZERO, "0x1"]))
+            .call("eth_getBalance", json!([Address::repeat_byte(0xee), "0x1"]))
             .await?
             == "0x0"
     );

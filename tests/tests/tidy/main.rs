@@ -157,13 +157,14 @@ const NODE_MODULES: [(&str, &[&str]); 25] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 40] = [
+const PACKAGES: [(&str, &[&str]); 42] = [
     ("common", &[]),
     ("common/files", &["userfile"]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/large-genesis", &["common", "files"]),
     ("common/metrics", &[]),
     ("common/mutants", &[]),
+    ("common/old-chain", &["files", "userfile"]),
     ("common/service", &["metrics", "userfile"]),
     ("common/settings", &["userfile"]),
     ("common/shares", &[]),
@@ -171,7 +172,14 @@ const PACKAGES: [(&str, &[&str]); 40] = [
     (
         "gateway",
         &[
-            "common", "jsonrpc", "metrics", "service", "settings", "shares",
+            "common",
+            "jsonrpc",
+            "metrics",
+            "old-chain",
+            "pages",
+            "service",
+            "settings",
+            "shares",
         ],
     ),
     ("model", &["common", "registry-core"]),
@@ -193,7 +201,8 @@ const PACKAGES: [(&str, &[&str]); 40] = [
     (
         "node/rpc",
         &[
-            "chain", "common", "jsonrpc", "ledger", "metrics", "service", "shares", "txpool",
+            "chain", "common", "jsonrpc", "ledger", "metrics", "pages", "service", "shares",
+            "txpool",
         ],
     ),
     (
@@ -232,6 +241,7 @@ const PACKAGES: [(&str, &[&str]); 40] = [
     ),
     ("registry/core", &["common"]),
     ("registry/core/mutants", &["common"]),
+    ("registry/pages", &[]),
     ("registry/runtime", &["common", "registry-core", "userfile"]),
     (
         "registry/kubernetes",
@@ -248,6 +258,7 @@ const PACKAGES: [(&str, &[&str]); 40] = [
             "files",
             "large-genesis",
             "metrics",
+            "pages",
             "registry-core",
             "registry-runtime",
             "service",
@@ -287,7 +298,15 @@ const PACKAGES: [(&str, &[&str]); 40] = [
     ),
     (
         "tools/genesis",
-        &["client", "common", "files", "ledger", "service", "storage"],
+        &[
+            "client",
+            "common",
+            "files",
+            "ledger",
+            "old-chain",
+            "service",
+            "storage",
+        ],
     ),
     (
         "tools",
@@ -497,7 +516,7 @@ fn modules_of_the_node_look_in_one_direction() {
 #[test]
 fn layers_of_the_gateway_import_downwards() {
     let layers = "config shedder ticket call reply outbox merging nodes sent metrics warnings warning_log roster feed client local relay freshness floor pin history lookups admission \
-                  submit batch signable typed_data dev pending blocks nonce_cache receipts source gateway embedded websocket watch http process fuzzing";
+                  submit batch signable typed_data pending blocks finality dev nonce_cache receipts source gateway embedded websocket watch http process fuzzing";
     check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
 }
 

@@ -23,7 +23,8 @@ use serde_json::{Map, Value, json};
 /// Arguments about the accounts of block 0.
 #[derive(Args, Clone, Debug)]
 pub struct AllocArgs {
-    /// Fund the ten well-known development accounts with 10,000 ether each. Their keys are public.
+    /// Fund the ten well-known development accounts with 10,000 ether each. Their keys are public. A template then makes a
+    /// development chain, with signer, faucet and `nodes kill`.
     #[arg(long)]
     pub(super) dev: bool,
     /// Fund an address or a wallet name, such as 0x…=1000ether (without a unit it is wei); may be repeated.

@@ -13,7 +13,7 @@ use axolotl_client::{
     wallet::store::create_exclusive,
 };
 use axolotl_common::{
-    genesis::{MAX_IDLE_INTERVAL_MS, chain_config},
+    genesis::{DEVELOPMENT_MODE_FIELD, MAX_IDLE_INTERVAL_MS, chain_config},
     limits::DEFAULT_GAS_LIMIT,
 };
 use axolotl_ledger::{TemplateFile, amount::Amount};
@@ -130,6 +130,9 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
             "warning: with this --empty-block-interval, recovering from silent validators takes at least {} (sealVetoMs)",
             humantime::format_duration(Duration::from_millis(veto))
         ));
+    }
+    if args.alloc.dev {
+        axolotl[DEVELOPMENT_MODE_FIELD] = true.into();
     }
     args.offline.add_to(&mut axolotl);
     let mut alloc = alloc(&args.alloc)?;

@@ -32,7 +32,8 @@ const FILE: &str = "axolotl.toml";
 
 /// Settings that only matter when a new chain is formed. `GENESIS_HASH` is not among them, because
 /// it also pins the restored chain.
-const NEW_CHAIN_SETTINGS: [&str; 7] = [
+const NEW_CHAIN_SETTINGS: [&str; 8] = [
+    "DEV_CHAIN_ID",
     "EMPTY_BLOCK_INTERVAL",
     "GENESIS_FILE",
     "GENESIS_NODES",

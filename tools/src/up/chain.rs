@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axolotl_client::output;
 use axolotl_common::{
-    genesis::{DEV_ACCOUNTS, DEV_CHAIN_ID},
+    genesis::{DEV_ACCOUNTS, is_development_chain},
     registry_api::StatusResponse,
 };
 use axolotl_settings::Role;
@@ -49,7 +49,7 @@ impl Chain {
     }
 
     fn is_development(&self) -> bool {
-        self.status.chain_id == Some(DEV_CHAIN_ID)
+        is_development_chain(self.status.chain_id, self.status.is_marked_for_development)
     }
 
     /// Returns what scripts need to know.

@@ -28,7 +28,7 @@ use axolotl_client::{
     options::OutputArgs,
     output::{self, ColourArgs},
 };
-use axolotl_common::registry_api::MAX_SPARES;
+use axolotl_common::{genesis::MAX_CHAIN_ID, registry_api::MAX_SPARES};
 use axolotl_service::{
     signals,
     telemetry::{self, LogFormat},
@@ -67,6 +67,10 @@ pub struct UpArgs {
     /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
     genesis: Option<PathBuf>,
+    /// Chain ID of a new development chain, such as 31337 [default: DEV_CHAIN_ID, or 7777].
+    #[arg(long, value_name = "ID", conflicts_with = "from_snapshot")]
+    #[arg(value_parser = value::within("a chain ID", 1..=MAX_CHAIN_ID))]
+    chain_id: Option<u64>,
     /// Put a CREATE2 deployer and Multicall3 at their usual addresses into the genesis of a new chain.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", conflicts_with = "from_snapshot")]
@@ -77,23 +81,23 @@ pub struct UpArgs {
     /// Print no progress and no table.
     #[arg(long)]
     silent: bool,
-    /// JSON-RPC port for clients. Saved for later starts.
+    /// JSON-RPC port for clients. With 0, gateway, registry and nodes get free ports, which --json reports. Saved for later starts.
     #[arg(
         long,
         env = "GATEWAY_PORT",
         default_value_t = 8545,
         value_name = "PORT"
     )]
-    #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
+    #[arg(value_parser = value::port())]
     port: u16,
-    /// Port of the registry. Saved for later starts.
+    /// Port of the registry; 0 for a free one. Saved for later starts.
     #[arg(
         long,
         env = "REGISTRY_PORT",
         default_value_t = 9090,
         value_name = "PORT"
     )]
-    #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
+    #[arg(value_parser = value::port())]
     registry_port: u16,
     /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]

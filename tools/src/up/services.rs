@@ -270,7 +270,8 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
         let value = |name: &str| {
             let (wanted, own) = (plan.text(role, name)?, environment.get(OsStr::new(name)));
             // The genesis is compared by its content, and what runs keeps its port. The registry warns of its nodes.
-            let is_exempt = ["GENESIS_TEMPLATE_FILE", "GATEWAY_PORT"].contains(&name)
+            let is_exempt = ["GENESIS_TEMPLATE_FILE", "DEV_CHAIN_ID", "GATEWAY_PORT"]
+                .contains(&name)
                 || (member.role == Role::Node && !catalogue.is::<Security>(name));
             (is_exempt || directory.join(own?) == directory.join(wanted)).then(|| wanted.to_owned())
         };

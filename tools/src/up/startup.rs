@@ -1,6 +1,7 @@
 //! A start of a chain with its settings resolved: what `up` and `restore` both hand to the code that starts processes and containers.
 
 use std::{
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -9,13 +10,19 @@ use axolotl_client::{
     options::OutputArgs,
     output::{self, ColourArgs},
 };
-use axolotl_settings::{self as settings, Plan, Service, marks::Foreign};
+use axolotl_service::free_port;
+use axolotl_settings::{self as settings, Plan, Service, Sources, marks::Foreign};
 
 use super::{UpArgs, check::TEMPLATE, template};
 use crate::{
     local::{Environment, SiteArgs},
     settings::Settings,
 };
+
+/// The port that stands for any free one.
+const ANY_PORT: u16 = 0;
+/// The settings for the ports of nodes.
+const NODE_PORT_SETTINGS: [&str; 3] = ["P2P_PORT_BASE", "HTTP_PORT_BASE", "RPC_PORT_BASE"];
 
 /// The command that starts the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +52,7 @@ pub(crate) struct Startup {
     pub(crate) nodes: Option<u8>,
     pub(super) spares: Option<u8>,
     pub(crate) genesis: Option<PathBuf>,
+    chain_id: Option<u64>,
     standard_contracts: Option<String>,
     pub(crate) detach: bool,
     pub(super) silent: bool,
@@ -114,6 +122,7 @@ impl Startup {
             nodes: args.nodes,
             spares: args.spares,
             genesis: args.genesis,
+            chain_id: args.chain_id,
             standard_contracts: args.standard_contracts,
             detach: args.detach,
             silent: args.silent,
@@ -175,23 +184,9 @@ impl Startup {
             .timeout
             .saturating_add(template::loading_time(self.template()));
         let template = self.template().map(std::path::absolute).transpose()?;
-        let ports = [
-            ("GATEWAY_PORT", &mut self.port),
-            ("REGISTRY_PORT", &mut self.registry_port),
-        ];
-        for ((name, port), saved) in ports
-            .into_iter()
-            .zip(self.site.ports(&settings.sources).into_iter().flatten())
-        {
-            if settings
-                .sources
-                .get(settings::Role::Launcher, name)
-                .is_none()
-            {
-                *port = saved;
-            }
-        }
+        self.choose_ports(&mut settings.sources)?;
         for (name, flag) in [
+            ("DEV_CHAIN_ID", self.chain_id.map(|id| id.to_string())),
             ("GATEWAY_PORT", Some(self.port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
             ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
@@ -214,6 +209,46 @@ impl Startup {
         };
         environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
         self.environment = environment;
+        Ok(())
+    }
+
+    /// Settles the ports that no setting names: free ones if the gateway is to get a free port, and
+    /// otherwise those of the last start.
+    fn choose_ports(&mut self, sources: &mut Sources) -> anyhow::Result<()> {
+        let is_named = |name| sources.get(settings::Role::Launcher, name).is_some();
+        let (has_port, has_registry_port) = (is_named("GATEWAY_PORT"), is_named("REGISTRY_PORT"));
+        let wants_free_ports = self.port == ANY_PORT;
+
+        if let Some([port, registry_port]) = self.site.ports(sources) {
+            if !has_port {
+                self.port = port;
+            }
+            if !has_registry_port {
+                self.registry_port = registry_port;
+            }
+        }
+
+        if wants_free_ports {
+            if !has_registry_port {
+                self.registry_port = ANY_PORT;
+            }
+            for name in NODE_PORT_SETTINGS {
+                if sources.get(settings::Role::Registry, name).is_none() {
+                    sources.set(name, ANY_PORT.to_string());
+                }
+            }
+        }
+
+        for port in [&mut self.port, &mut self.registry_port] {
+            if *port == ANY_PORT {
+                anyhow::ensure!(
+                    !self.site.docker,
+                    "port 0 is for a chain of processes; with --docker, name the ports"
+                );
+                // Free on every address, whichever BIND_ADDR names.
+                *port = free_port::reserve(Ipv4Addr::UNSPECIFIED.into())?;
+            }
+        }
         Ok(())
     }
 

@@ -93,6 +93,8 @@ pub(super) fn check(
         !args.lost_template || chain.is_none_or(|chain| chain.chain().id.0 != DEV_CHAIN_ID),
         "the genesis file does not exist, and the chain here is a development chain; correct --genesis, or omit it"
     );
+    check_chain_id(args, file, chain)?;
+
     let contracts = args.plan.text(Role::Registry, "STANDARD_CONTRACTS");
     let contracts = contracts.map(|text| text.parse::<Selection>()).transpose();
     let contracts = contracts
@@ -121,6 +123,30 @@ pub(super) fn check(
     }
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));
+    }
+    Ok(())
+}
+
+/// Checks `--chain-id`, if it was given, against the template and the existing chain.
+fn check_chain_id(
+    args: &Startup,
+    file: Option<&Path>,
+    chain: Option<&GenesisDocument>,
+) -> anyhow::Result<()> {
+    let Some(wanted) = args.plan.text(Role::Registry, "DEV_CHAIN_ID") else {
+        return Ok(());
+    };
+    ensure!(
+        file.is_none(),
+        "--chain-id: the template of --genesis has its own chain ID; omit one of them"
+    );
+
+    if let Some(existing) = chain.map(|chain| chain.chain().id.0) {
+        ensure!(
+            wanted.trim().parse() == Ok(existing),
+            "the chain here has chain ID {existing}, not {wanted}; omit --chain-id, choose another --home, or delete \
+             the chain with `axolotl down --wipe`"
+        );
     }
     Ok(())
 }

@@ -104,6 +104,7 @@ pub(super) const READING_METHODS: &[&str] = &[
     "txpool_dropped",
     "txpool_inspect",
     "txpool_status",
+    "txpool_waiting",
     "web3_clientVersion",
     "web3_sha3",
 ];

@@ -6,7 +6,7 @@ use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, B256, U64};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_ledger::Tx;
-use axolotl_txpool::SenderContent;
+use axolotl_txpool::{SenderContent, WaitReason};
 use serde::{Serialize, Serializer};
 
 use super::fees::next_fee;
@@ -127,13 +127,40 @@ struct Page {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct Waiting {
     transaction: Transaction,
+    #[serde(flatten)]
+    why: WhyWaiting,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WhyWaiting {
     status: &'static str,
     reason: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_nonce: Option<U64>,
+}
+
+impl From<WaitReason> for WhyWaiting {
+    fn from(reason: WaitReason) -> Self {
+        Self {
+            status: if reason.is_queued() {
+                "queued"
+            } else {
+                "pending"
+            },
+            reason: reason.code(),
+            expected_nonce: reason.awaited_nonce().map(U64::from),
+        }
+    }
+}
+
+/// `txpool_waiting`: why one transaction waits; `null` when it is not in this node's pool.
+pub(crate) fn waiting(rpc: &RpcCall, hash: &B256) -> Answer {
+    let base_fee = next_fee(rpc, &rpc.chain().head());
+    let reason = rpc.context.txpool.wait_reason(hash, base_fee);
+    rpc.json(&reason.map(WhyWaiting::from))
 }
 
 /// `axolotl_poolTransactions`: a part of the pool, with why each transaction waits.
@@ -143,12 +170,7 @@ pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
     let found = rpc.context.txpool.waiting(offset, limit, base_fee);
     let transactions = found.transactions.iter().map(|(tx, reason)| Waiting {
         transaction: convert::pending(tx),
-        status: match reason.is_queued() {
-            true => "queued",
-            false => "pending",
-        },
-        reason: reason.code(),
-        expected_nonce: reason.awaited_nonce().map(U64::from),
+        why: WhyWaiting::from(*reason),
     });
     rpc.json(&Page {
         total: U64::from(found.total),

@@ -79,6 +79,15 @@ async fn the_pool_says_why_each_transaction_waits() {
         });
         assert_eq!(rows.collect::<Vec<_>>(), expected[shown]);
     }
+
+    assert_eq!(
+        ok(&rpc, "txpool_waiting", json!([hashes[5]])).await,
+        json!({ "status": "queued", "reason": "nonce_gap", "expectedNonce": "0x7" })
+    );
+    assert_eq!(
+        ok(&rpc, "txpool_waiting", json!([hashes[0]])).await,
+        json!({ "status": "pending", "reason": "next_in_line" })
+    );
 }
 
 #[tokio::test]

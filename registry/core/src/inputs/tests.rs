@@ -417,7 +417,12 @@ fn nodes_are_killed_on_request_on_development_chains_only() {
     let development = settings().genesis;
     let own = serde_json::json!({ "config": chain_config(4_242), "alloc": {} });
     let own = GenesisTemplate::parse(own.to_string().as_bytes()).unwrap();
-    for (genesis, expected) in [(development, "kill_requested"), (own, "real_chain")] {
+    let marked = own.clone().in_development_mode(31_337);
+    for (genesis, expected) in [
+        (development, "kill_requested"),
+        (marked, "kill_requested"),
+        (own, "real_chain"),
+    ] {
         let mut disk = Disk {
             stored: StoreContents::default(),
             left: usize::MAX,

@@ -359,6 +359,11 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .membership
             .chain()
             .map(|chain| chain.genesis_document.chain().id.0),
+        is_marked_for_development: cluster
+            .kernel
+            .membership
+            .chain()
+            .is_some_and(|chain| chain.genesis_document.axolotl().is_marked_for_development),
         authority: overview.authority,
         genesis_waits_for: forming::genesis_wait(&cluster.kernel)
             .as_ref()

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::genesis::{
-    ConsensusTiming, DEV_CHAIN_ID, GenesisDifference, GenesisDocument, GenesisTemplate,
+    ConsensusTiming, GenesisDifference, GenesisDocument, GenesisTemplate, MAX_CHAIN_ID,
     MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES,
 };
 use axolotl_files::{copy_text, remove_if_there};
@@ -34,6 +34,10 @@ pub struct GenesisArgs {
     /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", add = Input::File)]
     pub genesis_template_file: Option<PathBuf>,
+    /// Chain ID of a new development chain; a template has its own [default: 7777].
+    #[arg(long, env = "DEV_CHAIN_ID", value_name = "ID")]
+    #[arg(value_parser = value::within("a chain ID", 1..=MAX_CHAIN_ID))]
+    pub dev_chain_id: Option<u64>,
     /// Interval between empty blocks of a new development chain; a template has its own.
     #[arg(long, env = "EMPTY_BLOCK_INTERVAL", default_value = "5s")]
     #[arg(value_parser = value::time_from(MIN_INTERVAL))]
@@ -61,6 +65,8 @@ pub struct GenesisConfig {
     source: Source,
     /// The standard contracts that it gets.
     standard_contracts: Selection,
+    /// The chain ID of a development chain, if one was chosen.
+    dev_chain_id: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -126,8 +132,14 @@ impl GenesisConfig {
                 }
             },
         };
+        if args.dev_chain_id.is_some() && !matches!(source, Source::Development(_)) {
+            faults
+                .add("DEV_CHAIN_ID: GENESIS_TEMPLATE_FILE has its own chain ID; unset one of them");
+        }
+
         Some(Self {
             source,
+            dev_chain_id: args.dev_chain_id,
             standard_contracts: args.standard_contracts,
         })
     }
@@ -156,6 +168,11 @@ impl GenesisConfig {
             "STANDARD_CONTRACTS: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
              another directory"
         );
+        ensure!(
+            self.dev_chain_id.is_none_or(|id| id == chain.chain().id.0),
+            "DEV_CHAIN_ID: the chain in DATA_DIR has chain ID {}; unset it, or start a new chain in another directory",
+            chain.chain().id
+        );
         warn_of(&findings_in(chain.value()));
         // No second genesis is ever formed.
         let template = GenesisTemplate::development(&ConsensusTiming::default());
@@ -168,7 +185,7 @@ impl GenesisConfig {
     /// Returns where the template differs from a formed chain. A file that was moved or edited must not keep the registry from
     /// restarting, but nobody who names a template wants a chain whose keys are public.
     fn compare(&self, chain: &GenesisDocument) -> anyhow::Result<Option<String>> {
-        let is_development = chain.chain().id.0 == DEV_CHAIN_ID;
+        let is_development = chain.is_development();
         let summary = |file: &TemplateFile| {
             let found = file.differences(chain);
             (!found.is_empty()).then(|| GenesisDifference::summary(&found))
@@ -233,7 +250,13 @@ impl GenesisConfig {
             anyhow::Ok(file.template.clone())
         };
         let mut template = match &self.source {
-            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Development(timing) => {
+                let usual = GenesisTemplate::development(timing).funding_tools();
+                match self.dev_chain_id {
+                    Some(chain_id) => usual.in_development_mode(chain_id),
+                    None => usual,
+                }
+            }
             Source::Template(path, file) => checked(path, file)?,
             Source::Deferred(path) => {
                 return self.by_copy(path, data_dir).with_context(|| setting(path));

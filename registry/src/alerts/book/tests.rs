@@ -88,6 +88,7 @@ fn status(failed: u64) -> StatusResponse {
         genesis_hash: None,
         authority: None,
         chain_id: Some(7_777),
+        is_marked_for_development: false,
         genesis_waits_for: None,
         warnings: Vec::new(),
         health_conditions: None,

@@ -328,7 +328,7 @@ async fn old_state_is_served_beside_a_node_that_lacks_it() -> anyhow::Result<()>
     let gateway = cluster.start_gateway().await?;
     let (observer, old) = (
         axolotl_tests::filled::client_of(&pruning)?,
-        json!([Address::ZERO, "0x1"]),
+        json!([Address::repeat_byte(0xee), "0x1"]),
     );
     wait::until("the observer to prune its state", START, async || {
         let answer = observer.call("eth_getBalance", old.clone()).await;

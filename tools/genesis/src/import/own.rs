@@ -6,7 +6,7 @@
 use alloy_primitives::{B256, U256, keccak256};
 use anyhow::ensure;
 use axolotl_client::output::Usage;
-use axolotl_common::{ChainParams, Fork, Height};
+use axolotl_common::{ChainParams, Fork, Height, genesis::DEVELOPMENT_MODE_FIELD};
 use axolotl_ledger::{
     ChainSpec, MemoryState, StateDiff, fork_schedule,
     forks::FORKS_ADDRESS,
@@ -72,6 +72,10 @@ pub(super) fn translate(
         if is_formed {
             // Without the field a genesis has no such veto, but a template gets the default.
             timing.entry("exitVetoMs").or_insert(Value::Null);
+        }
+        if axolotl.remove(DEVELOPMENT_MODE_FIELD).is_some() {
+            let path = format!("axolotl.{DEVELOPMENT_MODE_FIELD}");
+            report.unsupported(&path, Reason::DevelopmentMode);
         }
         for name in GOVERNANCE {
             if axolotl.remove(name).is_some() {

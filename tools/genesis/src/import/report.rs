@@ -116,6 +116,10 @@ pub(super) enum Reason {
     )]
     Governance,
     #[error(
+        "the new chain is no development chain; DEV_ACCOUNTS=always gives a gateway its signer and faucet"
+    )]
+    DevelopmentMode,
+    #[error(
         "this account holds the schedules of forks and parameters, which became settings; it is left out, so the genesis has \
          another state root"
     )]

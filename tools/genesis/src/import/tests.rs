@@ -921,6 +921,23 @@ fn an_axolotl_chain_continues_with_its_state_root() {
 }
 
 #[test]
+fn a_development_chain_continues_as_an_ordinary_one() {
+    let (old, dump) = own_chain(&["--administrator", &A.to_string()]);
+    let mut genesis = old.value().clone();
+    genesis["axolotl"]["developmentMode"] = true.into();
+    genesis["axolotl"]["oldestRelease"] = json!(axolotl_common::OldestRelease::NEWEST);
+
+    let dump = dump.to_string();
+    let new = import(&genesis.to_string(), Some(dump.as_bytes()), &[]).unwrap();
+
+    assert!(!new.genesis.is_development());
+    assert_eq!(
+        reason(&new.report.unsupported, "axolotl.developmentMode"),
+        Some(Reason::DevelopmentMode)
+    );
+}
+
+#[test]
 fn schedules_of_an_axolotl_chain_become_settings() {
     let (old, mut dump) = own_chain(&[]);
     let limits = |gas: u64| U256::from_limbs([gas, 2 << 20, 128 << 10, 24_576]);
@@ -963,14 +980,16 @@ fn differs_by(new: &Imported, reason: Reason) -> bool {
 
 #[test]
 fn account_permissioning_needs_roles_or_consent() {
+    /// Code with GoQuorum's `getNetworkBootStatus`, and no function that the new chain could call.
+    const NOT_CALLABLE: &str = "0x80634cbfa82e14";
     let (admin, elsewhere) = (A.to_string(), C.to_string());
     let roles = ["--administrator", &admin, "--sender", &admin];
     for (address, code) in [
         ("0x0000000000000000000000000000000000008888", "0x00"),
         ("8888", "0x00"),
-        // `transactionAllowed`, and GoQuorum's `getNetworkBootStatus`.
+        // `transactionAllowed`.
         (elsewhere.as_str(), "0x8063936421d514"),
-        (elsewhere.as_str(), "0x80634cbfa82e14"),
+        (elsewhere.as_str(), NOT_CALLABLE),
     ] {
         let (with, without) = (json!({ address: { "code": code } }), json!({}));
         for (alloc, state) in [
@@ -985,7 +1004,11 @@ fn account_permissioning_needs_roles_or_consent() {
             for flags in [&roles[..0], &roles[..2]] {
                 let error = attempt(flags).unwrap_err();
                 assert!(
-                    matches!(error.downcast_ref(), Some(SettingFault::Permissioning(_))),
+                    match error.downcast_ref() {
+                        Some(SettingFault::CallableRules(_)) => code != NOT_CALLABLE,
+                        Some(SettingFault::Permissioning(_)) => code == NOT_CALLABLE,
+                        _ => false,
+                    },
                     "{error:#}"
                 );
             }

@@ -183,6 +183,12 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
             [json!([TOPIC])],
             [(json!([]), -32602), (json!(["0x12"]), -32602)],
         ),
+        row(
+            "txpool_waiting",
+            "null",
+            [json!([TOPIC])],
+            [(json!([]), -32602), (json!(["0x12"]), -32602)],
+        ),
         row("eth_chainId", "quantity", all(), []),
         row("eth_blockNumber", "quantity", all(), []),
         row("eth_syncing", "bool", all(), []),

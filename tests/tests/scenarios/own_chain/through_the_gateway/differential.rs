@@ -104,7 +104,7 @@ struct Run {
 
 impl Run {
     async fn step(&mut self) -> anyhow::Result<()> {
-        match self.dice.below(20) {
+        match self.dice.below(21) {
             0..=1 => self.mine().await,
             2 => {
                 let [down, lagging] = [(); 2].map(|()| Some(self.dice.below(NODES + 2)));
@@ -168,7 +168,7 @@ impl Run {
             .earlier()
             .map(|tx| (tx.hash, tx.raw))
             .unwrap_or_default();
-        let (method, params) = match self.dice.below(20) {
+        let (method, params) = match self.dice.below(21) {
             0..=4 => (
                 "eth_sendRawTransaction",
                 json!([self.transaction(&account).raw]),
@@ -189,6 +189,7 @@ impl Run {
                 "eth_getLogs",
                 json!([{ "fromBlock": block, "toBlock": block }]),
             ),
+            18 => ("txpool_waiting", json!([hash])),
             _ => {
                 let methods = [
                     "eth_newFilter",

@@ -1,0 +1,88 @@
+//! Holds back the answer to a send until its transaction is final (`WAIT_FOR_FINALITY`).
+//!
+//! Test suites that were written for an instant miner read right after a send. The reads of this
+//! wait raise the head that the gateway has shown, so no later read is answered from an older one.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::json;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    blocks::BlockReader,
+    call::Sent,
+    relay::{Relay, Route},
+    reply::{Reply, quantity},
+};
+
+/// Longest wait, which outlasts the recovery of a quorum. The client then gets its hash all the
+/// same: the transaction is accepted, and an error would make the client pay twice.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+/// The reasons of `txpool_waiting` that end without anybody's help.
+const PASSING_REASONS: [&str; 2] = ["next_in_line", "slow_execution"];
+
+/// Waits for accepted transactions.
+pub(crate) struct FinalityWait {
+    blocks: Arc<BlockReader>,
+}
+
+impl FinalityWait {
+    pub(crate) fn new(blocks: Arc<BlockReader>) -> Self {
+        Self { blocks }
+    }
+
+    /// Waits for each send whose reply accepts it, and gives that reply the head that has it.
+    pub(crate) async fn hold_back(&self, relay: &Relay, sends: Vec<(&Sent, &mut Reply)>) {
+        let deadline = Instant::now() + MAX_WAIT;
+
+        for (sent, reply) in sends {
+            if reply.status.is_success() && reply.refusal().is_none() {
+                let _ = timeout_at(deadline, self.wait_for(relay, sent)).await;
+                reply.head = Some(relay.nodes.shown());
+            }
+        }
+    }
+
+    /// Returns once a block has used the transaction's nonce, or none will soon.
+    async fn wait_for(&self, relay: &Relay, sent: &Sent) {
+        // Followed before the first read, so that no block is missed.
+        let mut heads = self.blocks.follow_head();
+
+        loop {
+            heads.mark_unchanged();
+
+            // In this order: a transaction that was just mined can look stuck, and then the read
+            // of the nonce brings the gateway to its block.
+            let is_stuck = is_stuck(relay, sent).await;
+            let is_final = is_nonce_used(relay, sent).await;
+            if is_stuck || is_final || heads.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns whether a block has the transaction, or one that replaced it.
+async fn is_nonce_used(relay: &Relay, sent: &Sent) -> bool {
+    let params = json!([sent.sender, "latest"]);
+    let read = relay.ask("eth_getTransactionCount", &params);
+
+    let next_nonce = read.await.ok().as_ref().and_then(quantity);
+    next_nonce.is_some_and(|next| next > sent.nonce)
+}
+
+/// Returns whether the sender's node has dropped the transaction, or cannot mine it yet. A node
+/// that merely lacks it has just taken over, and is about to get it from the gateway.
+async fn is_stuck(relay: &Relay, sent: &Sent) -> bool {
+    let (params, route) = (json!([sent.hash]), Route::Account(sent.sender));
+    let ask = async |method: &str| {
+        let head = relay.nodes.shown();
+        let answer = relay.ask_at(method, &params, &route, &head).await;
+        answer.unwrap_or_default()
+    };
+
+    match ask("txpool_waiting").await["reason"].as_str() {
+        Some(reason) => !PASSING_REASONS.contains(&reason),
+        None => !ask("txpool_dropped").await.is_null(),
+    }
+}
