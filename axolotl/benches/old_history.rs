@@ -130,6 +130,32 @@ fn run(directory: &Path, line: &str) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+/// As [`run`]; also returns the peak of the process's resident memory, MB.
+fn run_watching_memory(directory: &Path, line: &str) -> (Value, f64) {
+    let report = directory.join("report.json");
+    let mut command = axolotl(directory, line);
+    command
+        .arg("--json")
+        .stdout(fs::File::create(&report).unwrap());
+    let mut process = command.spawn().unwrap();
+
+    let mut peak_kb = 0.0;
+    while process.try_wait().unwrap().is_none() {
+        let status = fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+        // A process that has just exited has no such line.
+        if let Some(value) = status.lines().find_map(|line| line.strip_prefix("VmHWM:")) {
+            peak_kb = value.trim_end_matches("kB").trim().parse().unwrap();
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+
+    assert!(process.wait().unwrap().success(), "{line}");
+    (
+        serde_json::from_slice(&fs::read(report).unwrap()).unwrap(),
+        peak_kb / 1e3,
+    )
+}
+
 /// Returns the result of a call; `None` if there is none yet.
 fn call(port: u16, method: &str, params: &Value) -> Option<Value> {
     let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params }).to_string();
@@ -168,9 +194,9 @@ fn measure(node: &OldNode, url: &str, blocks: u64) {
     let import = format!(
         "genesis import --chain-id 5 --state state.json --keep-heights={url} --at-block {last} --history copy --out new.json"
     );
-    let mut report = Value::Null;
-    let copy_time = timed(|| report = run(directory, &import));
-    let rate = blocks as f64 / copy_time.as_secs_f64();
+    let started_at = Instant::now();
+    let (report, memory) = run_watching_memory(directory, &import);
+    let rate = blocks as f64 / started_at.elapsed().as_secs_f64();
     let megabytes = report["history"]["bytes"].as_f64().unwrap() / 1e6;
 
     let registry =
@@ -231,9 +257,15 @@ fn measure(node: &OldNode, url: &str, blocks: u64) {
     let verify = format!("genesis verify --history copy --rpc http://127.0.0.1:{port}");
     let verify_s = timed(|| drop(run(directory, &verify))).as_secs_f64();
     process.kill().and_then(|()| process.wait()).unwrap();
-    run(directory, "down");
+    assert!(
+        axolotl(directory, "down")
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     println!(
-        "| {blocks} | {rate:.0} | {megabytes:.1} | {start_ms:.1} | {receipt_ms:.2} | {search_ms:.1} | {verify_s:.1} |"
+        "| {blocks} | {rate:.0} | {memory:.0} | {megabytes:.1} | {start_ms:.1} | {receipt_ms:.2} | {search_ms:.1} | {verify_s:.1} |"
     );
 }
 
@@ -249,9 +281,9 @@ fn main() {
     let node = Arc::new(OldNode::generate(blocks));
     let url = Arc::clone(&node).serve();
     println!(
-        "| Blocks | copied a second | MB | start, ms | receipt, ms | rare log, ms | verify, s |"
+        "| Blocks | copied a second | peak RSS, MB | disk, MB | start, ms | receipt, ms | rare log, ms | verify, s |"
     );
-    println!("|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|---|");
     for length in [blocks / 10, blocks] {
         measure(&node, &url, length);
     }
