@@ -13,6 +13,7 @@ mod links;
 mod locks;
 mod reasons;
 mod registry_core;
+mod sizing;
 mod source;
 mod units;
 

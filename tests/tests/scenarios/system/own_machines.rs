@@ -1,6 +1,6 @@
 //! The recipes of released manuals: each node on a machine of its own, that is, in a network
 //! namespace with an address of its own, once without a registry and once with one for discovery. The last chain then goes
-//! through docs/disasters.md.
+//! through docs/moving-nodes.md and docs/disasters.md.
 
 use std::time::Duration;
 
@@ -24,8 +24,10 @@ const GAP_MAX: u64 = 10;
 
 /// The steps that set up each chain.
 const OWN: &str = "tests/recipes/one-node-per-machine.md";
-/// The page about what is lost or moves.
+/// The page about what is lost.
 const LOST: &str = "docs/disasters.md";
+/// The page about validators that move, or get a new key.
+const MOVED: &str = "docs/moving-nodes.md";
 
 pub(super) fn section(page: &str, title: &str) -> anyhow::Result<Vec<Step>> {
     let text = std::fs::read_to_string(binaries::repository().join(page))?;
@@ -302,7 +304,7 @@ async fn replaces_one(machines: &mut Machines, title: &str) -> anyhow::Result<()
     let head = "axolotl block --json | jq -r .number";
     let first = machines.run(1, head).await?;
     let mut script = String::new();
-    for step in &section(LOST, title)? {
+    for step in &section(MOVED, title)? {
         match step.mark.as_deref().unwrap_or_default() {
             "node 6 joins" => {
                 let before = section(OWN, "With a registry for discovery")?;
@@ -315,7 +317,7 @@ async fn replaces_one(machines: &mut Machines, title: &str) -> anyhow::Result<()
             "node7 votes" => wait_for(machines, "node7", Role::Validator, REPLACED).await?,
             _ => follow(machines, step)
                 .await
-                .with_context(|| at(LOST, step))?,
+                .with_context(|| at(MOVED, step))?,
         }
     }
     never_stopped(machines, first.trim()).await
