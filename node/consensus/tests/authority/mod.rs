@@ -33,21 +33,21 @@ fn a_registry_learns_a_missing_epoch_although_one_validator_misreports_it() {
 }
 
 #[test]
-fn a_gas_limit_changes_after_the_delay_but_a_reward_needs_offline_key_approval() {
-    for (reward, holders, changes) in [
+fn a_gas_limit_changes_after_the_delay_but_a_reward_or_account_rules_need_offline_key_approval() {
+    for (needs_approval, holders, changes) in [
         (false, 0, true),
         (true, 2, true),
         (true, 1, false),
         (true, 0, false),
     ] {
         for seed in 0..3 {
-            let outcome = crate::sim::run(schedules::params(seed, reward, holders));
+            let outcome = crate::sim::run(schedules::params(seed, needs_approval, holders));
             let outcome = outcome
                 .unwrap_or_else(|(violation, trace)| panic!("{trace}\nseed {seed}: {violation:?}"));
             let changed = outcome.tally.contains_key("parameters changed");
             assert_eq!(
                 changed, changes,
-                "seed {seed}: reward {reward}, {holders} holders"
+                "seed {seed}: needs approval {needs_approval}, {holders} holders"
             );
         }
     }

@@ -80,8 +80,11 @@ pub(crate) enum Fault {
     /// The registry signs a record that activates a fork `notice` blocks later. The last `old` validators do not know it: they
     /// stop before it.
     Fork { old: usize, notice: u64 },
-    /// The authority's key signs a record with a block reward, or else with a gas limit. So many holders of offline keys approve.
-    Params { reward: bool, holders: usize },
+    /// The authority's key signs a record with a block reward or account rules, or else with a gas limit. So many holders of offline keys approve.
+    Params {
+        needs_approval: bool,
+        holders: usize,
+    },
     /// The authority's key signs a parameter record in the short form.
     ShortSigned(ShortSigned),
     /// Faults where quorums are lost.

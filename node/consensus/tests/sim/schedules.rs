@@ -98,9 +98,15 @@ pub(crate) fn fork_with_quorum(seed: u64) -> Setup {
 }
 
 /// The authority's key changes parameters on a chain with offline keys, of which so many approve.
-pub(crate) fn params(seed: u64, reward: bool, holders: usize) -> Setup {
+pub(crate) fn params(seed: u64, needs_approval: bool, holders: usize) -> Setup {
     let mut setup = fork(seed, 0);
-    setup.plan.events = vec![(SECOND, Fault::Params { reward, holders })];
+    setup.plan.events = vec![(
+        SECOND,
+        Fault::Params {
+            needs_approval,
+            holders,
+        },
+    )];
     setup.guarded = true;
     setup
 }

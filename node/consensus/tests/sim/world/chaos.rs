@@ -121,7 +121,10 @@ impl World {
             Fault::NewEpoch(change) => self.new_epoch(change)?,
             Fault::Fork { notice, .. } => self.activate_fork(notice)?,
             Fault::ShortSigned(what) => self.sign_short(what)?,
-            Fault::Params { reward, holders } => self.change_params(reward, holders)?,
+            Fault::Params {
+                needs_approval,
+                holders,
+            } => self.change_params(needs_approval, holders)?,
             Fault::Loss(fault) => self.loss_fault(fault)?,
             Fault::Fleet(fault) => self.fleet_fault(fault)?,
             Fault::Member(fault) => self.member_fault(fault)?,

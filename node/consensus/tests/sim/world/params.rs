@@ -5,7 +5,7 @@ use std::time::Duration;
 use axolotl_common::{
     ApprovableDecision, Approval, Epoch, EpochRecord, ParamsChange, SignedRecord,
     membership::RecordKind,
-    params::{ParamsRequest, ParamsUpdate, Wei},
+    params::{AccountAddress, OldestRelease, ParamsRequest, ParamsUpdate, Wei},
     short_form::SignatureForm,
 };
 
@@ -72,12 +72,37 @@ impl World {
         self.send_params(sent.with_signature(signature))
     }
 
-    /// Signs a parameter record, and sends it to every node.
-    pub(super) fn change_params(&mut self, reward: bool, holders: usize) -> Result<(), Violation> {
-        let values = ParamsUpdate {
-            block_reward: reward.then_some(Wei(1)),
-            gas_limit: (!reward).then_some(GAS_LIMITS.0),
+    /// Returns values that need the approval of offline keys: by the seed, a block reward, account
+    /// rules, or their removal.
+    fn values_needing_approval(&self) -> ParamsUpdate {
+        let rules = |address| ParamsUpdate {
+            account_rules: Some(address),
+            oldest_release: Some(OldestRelease::V0_7),
             ..ParamsUpdate::default()
+        };
+        match self.setup.seed % 3 {
+            0 => rules(AccountAddress([0x88; 20])),
+            1 => rules(AccountAddress::ZERO),
+            _ => ParamsUpdate {
+                block_reward: Some(Wei(1)),
+                ..ParamsUpdate::default()
+            },
+        }
+    }
+
+    /// Signs a parameter record, and sends it to every node.
+    pub(super) fn change_params(
+        &mut self,
+        needs_approval: bool,
+        holders: usize,
+    ) -> Result<(), Violation> {
+        let values = if needs_approval {
+            self.values_needing_approval()
+        } else {
+            ParamsUpdate {
+                gas_limit: Some(GAS_LIMITS.0),
+                ..ParamsUpdate::default()
+            }
         };
         let Some(record) = self.params_record(values) else {
             return Ok(());
@@ -99,7 +124,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks that no block sets a reward that fewer than two holders of offline keys have approved, or a value that nobody signed,
+    /// Checks that no block sets a reward or account rules that fewer than two holders of offline keys have approved, or a value that nobody signed,
     /// and that the short form is final only once it is adopted.
     pub(super) fn check_params(&mut self, stored: &Stored) -> Result<(), Violation> {
         let Some(signed) = &stored.block.record else {
@@ -125,10 +150,12 @@ impl World {
             );
         }
         let holders = signed.approvals.len();
-        match request.new_values.block_reward.is_some() && holders < 2 {
+        let values = &request.new_values;
+        let needs_approval = values.block_reward.is_some() || values.account_rules.is_some();
+        match needs_approval && holders < 2 {
             true => self.broken(
                 "approval",
-                format!("a reward with {holders} approvals is final"),
+                format!("a reward or rule with {holders} approvals is final"),
             ),
             false => Ok(()),
         }
