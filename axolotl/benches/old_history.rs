@@ -146,6 +146,10 @@ fn run_watching_memory(directory: &Path, line: &str) -> (Value, f64) {
         if let Some(value) = status.lines().find_map(|line| line.strip_prefix("VmHWM:")) {
             peak_kb = value.trim_end_matches("kB").trim().parse().unwrap();
         }
+        #[allow(
+            clippy::disallowed_methods,
+            reason = "it samples, and waits for no condition"
+        )]
         thread::sleep(Duration::from_millis(20));
     }
 
