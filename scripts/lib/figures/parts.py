@@ -47,6 +47,7 @@ from .client import (
 )
 from .delay import peer_round_trip
 from .followers import followers
+from .gas import gas, slots
 from .large_state import account, start_large
 from .migration import migration
 from .old_chains import adopt_filled, backfill, restore
@@ -631,6 +632,6 @@ PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, pacing, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery,
                  hang, state, replacement, resync, backfill, grown, overload, distant, backup, restore, upgrade, migration,
-                 replay, followers)
+                 replay, followers, gas, slots)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]
