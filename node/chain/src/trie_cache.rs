@@ -2,6 +2,7 @@
 //!
 //! The trie stores a *branch* for each key prefix with more than [`BUCKET_LEAVES`] leaves. The
 //! leaves under any other prefix form a *bucket*, which is read whole to compute its hash.
+//! Execution reads single accounts and slots from the same buckets.
 //!
 //! The store's own cache holds pages, and a checkpoint rewrites every page that it changes. This
 //! cache holds only state, so it cannot outgrow the state, and a checkpoint updates it in place.
@@ -184,6 +185,26 @@ impl CachedCheckpointState {
         self.with_entries(|entries| entries.get(key)).flatten()
     }
 
+    /// Returns the cached bucket that covers a key, by descending the cached branches above it.
+    ///
+    /// A miss loads nothing. The root of a block that changes the key caches its bucket anyway, and
+    /// clients that merely read must not displace the buckets that blocks need.
+    fn cached_bucket<V: LeafValue>(
+        &self,
+        account: Option<B256>,
+        key: &B256,
+    ) -> Option<TrieLeafBucket<V>> {
+        self.with_entries(|entries| {
+            for nibbles in 0..=MAX_BUCKET_NIBBLES {
+                match entries.get(&BranchKey::above(account, key, nibbles))? {
+                    CachedTrieNode::Branch(_) => {}
+                    bucket => return V::bucket(bucket),
+                }
+            }
+            None
+        })?
+    }
+
     /// Visits the leaves in a range of keys, from the cache if possible, and otherwise by
     /// `scan_store`. `range_key` is the prefix that covers exactly that range, if there is one.
     fn visit_leaves<V: LeafValue>(
@@ -219,6 +240,11 @@ impl CachedCheckpointState {
         }
         Ok(())
     }
+}
+
+fn value_in<V: LeafValue>(bucket: &TrieLeafBucket<V>, key: &B256) -> Option<V> {
+    let leaf = bucket.iter().find(|(leaf_key, _)| leaf_key == key);
+    leaf.map(|(_, value)| *value)
 }
 
 fn fits_in_bucket<T>(leaves: &[T]) -> bool {
@@ -263,11 +289,17 @@ fn replace_entry(entries: &TrieCacheEntries, key: BranchKey, node: Option<Cached
 
 impl FlatState for CachedCheckpointState {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
-        self.checkpoint_state.account(key)
+        match self.cached_bucket(None, key) {
+            Some(bucket) => Ok(value_in(&bucket, key)),
+            None => self.checkpoint_state.account(key),
+        }
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        self.checkpoint_state.storage(account, slot)
+        match self.cached_bucket(Some(*account), slot) {
+            Some(bucket) => Ok(value_in(&bucket, slot).unwrap_or_default()),
+            None => self.checkpoint_state.storage(account, slot),
+        }
     }
 
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError> {

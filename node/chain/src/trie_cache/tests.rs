@@ -34,8 +34,23 @@ fn changes(numbers: std::ops::Range<u64>, nonce: u64) -> StateDiff {
     diff
 }
 
-/// Reads every branch and bucket.
-fn contents(state: &dyn FlatState) -> (Vec<Vec<Bytes>>, Vec<(B256, Account)>) {
+/// What each kind of read returns.
+#[derive(PartialEq)]
+struct Contents {
+    proofs: Vec<Vec<Bytes>>,
+    accounts: Vec<(B256, Account)>,
+    single_reads: Vec<(Option<Account>, U256)>,
+}
+
+/// Reads every account and slot alone, from the buckets that earlier checkpoints have left in the
+/// cache, and then every branch and bucket.
+fn contents(state: &dyn FlatState) -> Contents {
+    let read_alone = |leaf| {
+        let slot = state.storage(&key(0), &leaf).unwrap();
+        (state.account(&leaf).unwrap(), slot)
+    };
+    let single_reads = (0..KEYS).map(key).map(read_alone).collect();
+
     let proofs = (0..KEYS).map(key).flat_map(|leaf| {
         [
             prove_account(state, &leaf),
@@ -46,7 +61,11 @@ fn contents(state: &dyn FlatState) -> (Vec<Vec<Bytes>>, Vec<(B256, Account)>) {
     let mut accounts = Vec::new();
     let mut add = |key, account: &Account| accounts.push((key, *account));
     state.accounts_from(FIRST_KEY, LAST_KEY, &mut add).unwrap();
-    (proofs.collect(), accounts)
+    Contents {
+        proofs: proofs.collect(),
+        accounts,
+        single_reads,
+    }
 }
 
 #[test]
