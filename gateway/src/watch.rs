@@ -29,7 +29,7 @@ use crate::{
 
 /// Interval at which registry and nodes are asked.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The same while no node can be called: clients wait, and a chain that starts is there within a second.
+/// The same while no node can be called, or none has been ready yet: clients wait, and a chain that starts is there within a second.
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without any node the longer interval holds again.
 const HURRY: Duration = Duration::from_secs(30);
@@ -141,7 +141,9 @@ impl Watch {
 
             let nodes = &self.gateway.relay.nodes;
             nodes.review(Instant::now());
-            alone_since = (nodes.count() == 0).then(|| alone_since.unwrap_or_else(Instant::now));
+            let is_starting = !nodes.all().iter().any(|node| node.was_ready());
+            let is_alone = nodes.count() == 0 || is_starting;
+            alone_since = is_alone.then(|| alone_since.unwrap_or_else(Instant::now));
             let pause = match alone_since {
                 // A busy node may have hung since its last answer.
                 _ if started.elapsed() >= STATUS_TIMEOUT => Duration::ZERO,

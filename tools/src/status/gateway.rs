@@ -12,11 +12,13 @@ use axolotl_client::{
 };
 use axolotl_common::registry_api::Notice;
 use axolotl_service::{http_client::Trust, url_secrets};
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
 const PROBE: &str = "/readyz";
+/// Passes once a node behind the gateway is ready too. Until then, unknown hashes are refused.
+const CURRENT_PROBE: &str = "/currentz";
 /// The gateway, as the other containers of its Compose project reach it.
 const COMPOSE_SERVICE: &str = "gateway:8545";
 /// Longest reason that is shown: a proxy may answer with a whole page.
@@ -112,6 +114,18 @@ impl GatewayStatus {
         let http = client_of(Trust::Everybody, None, timeout)?;
         let (url, response) = ask_here(&http, address, PROBE).await;
         Ok(Self::new(&http, url.trim_end_matches(PROBE), response).await)
+    }
+
+    /// As [`Self::local`], but a gateway counts as ready only if one of its nodes is.
+    pub(crate) async fn current(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
+        let http = client_of(Trust::Everybody, None, timeout)?;
+        let (url, response) = ask_here(&http, address, CURRENT_PROBE).await;
+
+        // Earlier releases lack the route.
+        if matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND) {
+            return Self::local(address, timeout).await;
+        }
+        Ok(Self::new(&http, url.trim_end_matches(CURRENT_PROBE), response).await)
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.

@@ -106,7 +106,11 @@ pub(super) async fn wait(
                 false => has_target_nodes(status, |_| false),
             };
             if is_whole && status.consensus_possible {
-                let gateway = GatewayStatus::local(services.gateway.address, CALL_TIMEOUT).await?;
+                let address = services.gateway.address;
+                let mut gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
+                if gateway.is_ready() {
+                    gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
+                }
                 if gateway.is_ready() {
                     warn(home, status, &gateway);
                     return Ok((status.clone(), gateway.url));
