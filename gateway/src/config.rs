@@ -242,19 +242,10 @@ impl HistoryUrl {
     pub const EXPECTED: &str =
         "one URL, http://host:port or https://host/path, or the absolute path of a directory";
 
-    /// Reads one HTTP or HTTPS URL, or a directory as a path or a `file:` URL. A relative path is
-    /// refused, because a supervisor starts the process in another directory than its user's.
+    /// Reads one HTTP or HTTPS URL, or a directory as an absolute path or a `file:` URL.
     pub fn parse(text: &str) -> Option<Self> {
-        let text = text.trim();
-        if Path::new(text).is_absolute() {
-            return Some(Self::Directory(text.into()));
-        }
-        if let Ok(url) = Url::parse(text)
-            && url.scheme() == "file"
-        {
-            return url.to_file_path().ok().map(Self::Directory);
-        }
-        http_url::parse(text).map(Self::Node)
+        let directory = http_url::parse_directory(text).map(Self::Directory);
+        directory.or_else(|| http_url::parse(text).map(Self::Node))
     }
 
     /// Returns why a directory has no copy that can be served. That stops no process, since the

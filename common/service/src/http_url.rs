@@ -1,4 +1,6 @@
-//! One HTTP URL in a setting.
+//! One HTTP URL in a setting, or a directory in its place.
+
+use std::path::{Path, PathBuf};
 
 use reqwest::Url;
 
@@ -14,6 +16,18 @@ pub fn parse(text: &str) -> Option<Url> {
 
     let url = Url::parse(text).ok()?;
     matches!(url.scheme(), "http" | "https").then_some(url)
+}
+
+/// Parses a directory that a setting names instead of a URL, as a path or a `file:` URL. A relative
+/// path is refused, because a supervisor starts the process in another directory than its user's.
+pub fn parse_directory(text: &str) -> Option<PathBuf> {
+    let text = text.trim();
+    if Path::new(text).is_absolute() {
+        return Some(text.into());
+    }
+
+    let url = Url::parse(text).ok().filter(|url| url.scheme() == "file")?;
+    url.to_file_path().ok()
 }
 
 fn has_http_scheme(text: &str) -> bool {

@@ -111,21 +111,33 @@ impl GatewayStatus {
 
     /// Probes a gateway of this machine, with or without TLS.
     pub(crate) async fn local(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        let http = client_of(Trust::Everybody, None, timeout)?;
-        let (url, response) = ask_here(&http, address, PROBE).await;
-        Ok(Self::new(&http, url.trim_end_matches(PROBE), response).await)
+        Self::probe_local(address, PROBE, timeout).await
     }
 
     /// As [`Self::local`], but a gateway counts as ready only if one of its nodes is.
     pub(crate) async fn current(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        let http = client_of(Trust::Everybody, None, timeout)?;
-        let (url, response) = ask_here(&http, address, CURRENT_PROBE).await;
-
-        // Earlier releases lack the route.
-        if matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND) {
-            return Self::local(address, timeout).await;
+        let status = Self::local(address, timeout).await?;
+        if !status.is_ready() {
+            return Ok(status);
         }
-        Ok(Self::new(&http, url.trim_end_matches(CURRENT_PROBE), response).await)
+        Self::probe_local(address, CURRENT_PROBE, timeout).await
+    }
+
+    async fn probe_local(
+        address: SocketAddr,
+        path: &str,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
+        let http = client_of(Trust::Everybody, None, timeout)?;
+        let (url, response) = ask_here(&http, address, path).await;
+
+        // Earlier releases have only the ordinary probe.
+        let is_unknown =
+            matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND);
+        if is_unknown && path != PROBE {
+            return Box::pin(Self::local(address, timeout)).await;
+        }
+        Ok(Self::new(&http, url.trim_end_matches(path), response).await)
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.

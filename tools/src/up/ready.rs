@@ -107,10 +107,7 @@ pub(super) async fn wait(
             };
             if is_whole && status.consensus_possible {
                 let address = services.gateway.address;
-                let mut gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
-                if gateway.is_ready() {
-                    gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
-                }
+                let gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     warn(home, status, &gateway);
                     return Ok((status.clone(), gateway.url));

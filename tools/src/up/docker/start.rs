@@ -16,7 +16,7 @@ use axolotl_common::registry_api::StatusResponse;
 use axolotl_files::create_private_dir;
 use axolotl_genesis::{read_served, read_template};
 use axolotl_registry_core::features::health::conditions::has_target_nodes;
-use axolotl_service::backup_url::BackupUrl;
+use axolotl_service::{backup_url::BackupUrl, http_url};
 use axolotl_settings::{Plan, Role, Source, marks::Security};
 use tokio::time::sleep;
 
@@ -185,12 +185,12 @@ fn mount_backup(variables: &mut BTreeMap<String, String>) -> anyhow::Result<()> 
 
 /// Has Compose mount the directory of `HISTORY_URL`, if it names one, at the same path.
 fn mount_history(variables: &mut BTreeMap<String, String>) {
-    let url = variables.get("HISTORY_URL").map(|url| url.trim());
-    let path = url.map(|url| url.strip_prefix("file://").unwrap_or(url));
-    let directory = path
-        .filter(|path| path.starts_with('/'))
+    let directory = variables
+        .get("HISTORY_URL")
+        .and_then(|url| http_url::parse_directory(url))
         .unwrap_or_default();
-    variables.insert("AXOLOTL_HISTORY_DIR".to_owned(), directory.to_owned());
+    let directory = directory.display().to_string();
+    variables.insert("AXOLOTL_HISTORY_DIR".to_owned(), directory);
 }
 
 /// Returns the value that a role of the running chain has, if it is the planned one. `wanted` and `running` are variables of the
