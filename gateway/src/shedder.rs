@@ -78,7 +78,8 @@ pub(crate) struct Shedder {
     /// Transactions still to be shed, and when a pool was last full. What a client owes, each
     /// hop before it owes too: otherwise a flood would escape by naming another address.
     back_off: HashMap<ClientPath, (usize, Instant)>,
-    /// Transactions that arrived beyond the limit during this overload. The first [`BURST_TRANSACTIONS`] of them pass.
+    /// Transactions that arrived beyond the limit during this overload. The first
+    /// [`BURST_TRANSACTIONS`] of them pass. See [`Self::forgive_drained_excess`].
     excess: usize,
     last_excess: Instant,
     next_nonces: HashMap<Address, (u64, Instant)>,
@@ -120,6 +121,8 @@ impl Shedder {
     /// Decides on `count` consecutive sends as a whole, so that they are not cut between two nonces.
     pub(crate) fn decide(&mut self, now: Instant, client: ClientPath, count: usize) -> Pass {
         self.advance(now);
+        self.forgive_drained_excess();
+
         let backs_off = client.prefixes().any(|path| self.owes(path));
         if !backs_off && self.in_flight < self.limit {
             return Pass::All;
@@ -156,6 +159,18 @@ impl Shedder {
         lowest
             .filter(|_| beyond < 2 * BURST_TRANSACTIONS)
             .map_or(Pass::Nothing, Pass::Above)
+    }
+
+    /// Stops counting the part of a burst that the nodes have already handled, unless shedding has
+    /// started or a pool is full.
+    ///
+    /// Clients that send a batch as soon as the last one is answered may stay above the limit for
+    /// ever, while no queue grows. Counting every arrival would take that for an overload.
+    fn forgive_drained_excess(&mut self) {
+        let is_overloaded = self.excess > BURST_TRANSACTIONS || !self.back_off.is_empty();
+        if !is_overloaded {
+            self.excess = self.excess.min(self.in_flight.saturating_sub(self.limit));
+        }
     }
 
     /// Returns whether transactions of a path are still to be shed, because it found a pool full.

@@ -34,6 +34,30 @@ fn drain(shedder: &mut Shedder, now: Instant, outcome: Outcome) {
     (0..shedder.in_flight).for_each(|_| shedder.leave(now, flooder(), outcome));
 }
 
+#[test]
+fn clients_that_await_each_batch_are_not_shed_while_the_nodes_accept_everything() {
+    const BATCH: usize = 50;
+
+    for batches_per_second in [10, 100, 1_000] {
+        let mut now = Instant::now();
+        let mut shedder = Shedder::new(now);
+
+        for sent in 0..2_000 {
+            if shedder.in_flight == 2_000 {
+                now += Duration::from_secs(1) / batches_per_second;
+                (0..BATCH).for_each(|_| shedder.leave(now, flooder(), Outcome::Accepted));
+            }
+            assert_eq!(shedder.decide(now, flooder(), BATCH), Pass::All, "{sent}");
+            (0..BATCH).for_each(|_| shedder.enter(flooder(), TIP));
+        }
+
+        // A queue that keeps growing is still shed.
+        let limit = shedder.limit;
+        flood(&mut shedder, now, BATCH);
+        assert!(shedder.in_flight <= limit + BURST_TRANSACTIONS + BATCH);
+    }
+}
+
 fn overloaded() -> (Shedder, Instant) {
     let now = Instant::now();
     let mut shedder = Shedder::new(now);
