@@ -2,7 +2,8 @@
 //!
 //! The trie stores a *branch* for each key prefix with more than [`BUCKET_LEAVES`] leaves. The
 //! leaves under any other prefix form a *bucket*, which is read whole to compute its hash.
-//! Execution reads single accounts and slots from the same buckets.
+//! Single accounts and slots are read from the same buckets, so a block that reads and changes a
+//! key goes to the store for it at most once.
 //!
 //! The store's own cache holds pages, and a checkpoint rewrites every page that it changes. This
 //! cache holds only state, so it cannot outgrow the state, and a checkpoint updates it in place.
@@ -16,14 +17,18 @@ mod warm_up;
 
 use std::{fmt, sync::Arc};
 
-use alloy_primitives::{B256, Bytes, U256};
+use alloy_primitives::{B256, Bytes, U256, map::DefaultHashBuilder};
+use alloy_trie::Nibbles;
 use axolotl_ledger::{
     Account, FlatState, StateDiff, StateError,
     state::{BUCKET_LEAVES, Branch, BranchKey},
 };
 use axolotl_storage::state_store::Base;
 use parking_lot::RwLock;
-use quick_cache::{Weighter, sync::Cache};
+use quick_cache::{
+    Weighter,
+    sync::{Cache, DefaultLifecycle},
+};
 
 pub use self::warm_up::CacheWarmUp;
 
@@ -95,7 +100,17 @@ impl Weighter<BranchKey, CachedTrieNode> for MemoryWeighter {
     }
 }
 
-type TrieCacheEntries = Cache<BranchKey, CachedTrieNode, MemoryWeighter>;
+type TrieCacheEntries = Cache<BranchKey, CachedTrieNode, MemoryWeighter, DefaultHashBuilder>;
+
+/// Where the value of a key is to be found.
+enum LeafLocation<V> {
+    /// In this cached bucket.
+    Cached(TrieLeafBucket<V>),
+    /// In the bucket under this prefix, which is not cached yet.
+    Uncached(BranchKey),
+    /// Only in the store: the cache belongs to another checkpoint, or the bucket is too deep.
+    Store,
+}
 
 /// The cache that the views of successive checkpoints share.
 struct SharedTrieCache {
@@ -124,7 +139,13 @@ impl CachedCheckpointState {
         let estimated_entries = max_bytes / TYPICAL_ENTRY_BYTES;
         let shared = SharedTrieCache {
             cache_generation: RwLock::new(0),
-            entries: Cache::with_weighter(estimated_entries, max_bytes as u64, MemoryWeighter),
+            entries: Cache::with(
+                estimated_entries,
+                max_bytes as u64,
+                MemoryWeighter,
+                DefaultHashBuilder::default(),
+                DefaultLifecycle::default(),
+            ),
         };
         Self {
             checkpoint_state: Arc::new(base),
@@ -185,24 +206,38 @@ impl CachedCheckpointState {
         self.with_entries(|entries| entries.get(key)).flatten()
     }
 
-    /// Returns the cached bucket that covers a key, by descending the cached branches above it.
-    ///
-    /// A miss loads nothing. The root of a block that changes the key caches its bucket anyway, and
-    /// clients that merely read must not displace the buckets that blocks need.
-    fn cached_bucket<V: LeafValue>(
+    /// Finds the bucket that covers a key, and caches the branches above it on the way.
+    fn locate<V: LeafValue>(
         &self,
         account: Option<B256>,
         key: &B256,
-    ) -> Option<TrieLeafBucket<V>> {
-        self.with_entries(|entries| {
-            for nibbles in 0..=MAX_BUCKET_NIBBLES {
-                match entries.get(&BranchKey::above(account, key, nibbles))? {
-                    CachedTrieNode::Branch(_) => {}
-                    bucket => return V::bucket(bucket),
+    ) -> Result<LeafLocation<V>, StateError> {
+        let path = Nibbles::unpack(key);
+        let mut is_known_bucket = false;
+
+        for depth in 0..=MAX_BUCKET_NIBBLES {
+            let prefix = path.slice(..depth);
+            let position = BranchKey { account, prefix };
+            let Some(cached) = self.with_entries(|entries| entries.get(&position)) else {
+                break;
+            };
+
+            let branch = match cached {
+                Some(CachedTrieNode::Branch(branch)) => Some(branch),
+                Some(bucket) => {
+                    return Ok(V::bucket(bucket).map_or(LeafLocation::Store, LeafLocation::Cached));
                 }
-            }
-            None
-        })?
+                None if is_known_bucket => None,
+                None => self.branch(&position)?,
+            };
+            let Some(branch) = branch else {
+                return Ok(LeafLocation::Uncached(position));
+            };
+
+            let child = branch.child(path.get_unchecked(depth));
+            is_known_bucket = child.is_none_or(|child| child.leaves <= BUCKET_LEAVES);
+        }
+        Ok(LeafLocation::Store)
     }
 
     /// Visits the leaves in a range of keys, from the cache if possible, and otherwise by
@@ -289,16 +324,36 @@ fn replace_entry(entries: &TrieCacheEntries, key: BranchKey, node: Option<Cached
 
 impl FlatState for CachedCheckpointState {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
-        match self.cached_bucket(None, key) {
-            Some(bucket) => Ok(value_in(&bucket, key)),
-            None => self.checkpoint_state.account(key),
+        match self.locate(None, key)? {
+            LeafLocation::Cached(bucket) => Ok(value_in(&bucket, key)),
+            LeafLocation::Uncached(bucket_key) => {
+                let (lo, hi) = bucket_key.range();
+                let mut found = None;
+                self.accounts_from(lo, hi, &mut |leaf_key, account| {
+                    if leaf_key == *key {
+                        found = Some(*account);
+                    }
+                })?;
+                Ok(found)
+            }
+            LeafLocation::Store => self.checkpoint_state.account(key),
         }
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        match self.cached_bucket(Some(*account), slot) {
-            Some(bucket) => Ok(value_in(&bucket, slot).unwrap_or_default()),
-            None => self.checkpoint_state.storage(account, slot),
+        match self.locate(Some(*account), slot)? {
+            LeafLocation::Cached(bucket) => Ok(value_in(&bucket, slot).unwrap_or_default()),
+            LeafLocation::Uncached(bucket_key) => {
+                let (lo, hi) = bucket_key.range();
+                let mut found = U256::ZERO;
+                self.storage_from(account, lo, hi, &mut |leaf_key, value| {
+                    if leaf_key == *slot {
+                        found = value;
+                    }
+                })?;
+                Ok(found)
+            }
+            LeafLocation::Store => self.checkpoint_state.storage(account, slot),
         }
     }
 

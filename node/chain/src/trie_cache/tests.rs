@@ -106,6 +106,16 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
             };
             store.commit(&pending, &checkpoint).unwrap();
             let next = view.advance_to(store.base().unwrap().1, &pending.diff);
+            if max_bytes > 1 << 20 {
+                let cold = CachedCheckpointState::new(store.base().unwrap().1, max_bytes);
+                let is_cached = || {
+                    let location = cold.locate::<U256>(Some(key(0)), &key(5)).unwrap();
+                    matches!(location, LeafLocation::Cached(_))
+                };
+                assert!(!is_cached());
+                cold.storage(&key(0), &key(5)).unwrap();
+                assert!(is_cached(), "a single read did not cache its bucket");
+            }
             assert!(contents(&view) == before, "old view, checkpoint {number}");
             assert!(
                 contents(&next) == contents(&expected),

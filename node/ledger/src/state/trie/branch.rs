@@ -28,6 +28,11 @@ impl BranchKey {
         (range_of(&key.prefix) == (first, last)).then_some(key)
     }
 
+    /// Returns the first and the last key under this position.
+    pub fn range(&self) -> (B256, B256) {
+        range_of(&self.prefix)
+    }
+
     /// The key under which a store keeps the branch: the account's key if there is one, the number of nibbles in the
     /// prefix, and the prefix with two nibbles a byte.
     pub fn encode(&self) -> Vec<u8> {
