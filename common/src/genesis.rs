@@ -201,8 +201,24 @@ pub const MAX_IDLE_INTERVAL_MS: u64 = 60_000;
 /// Shortest delay of a block that counts as a halt. It exceeds a round that waits for a heavy
 /// transaction, plus the round after it.
 pub const MIN_HALT_MS: u64 = 12_000;
+/// Longest propose timeout that a block period grants. With a longer one, a silent leader would
+/// look like a halt.
+const MAX_PERIOD_TIMEOUT: Duration = Duration::from_secs(8);
+const _: () = assert!(MAX_PERIOD_TIMEOUT.as_millis() < MIN_HALT_MS as u128);
 
 impl ConsensusTiming {
+    /// Returns the time to which a [block period](crate::ChainParams::block_period) extends the
+    /// propose timeout of round 0; zero without a period.
+    ///
+    /// A round without a proposal also waits for its precommit timeout. Subtracting that makes a
+    /// silent leader cost at most one period.
+    pub fn period_timeout(&self, block_period: Option<Duration>) -> Duration {
+        block_period
+            .unwrap_or_default()
+            .saturating_sub(Duration::from_millis(self.precommit_timeout_ms))
+            .min(MAX_PERIOD_TIMEOUT)
+    }
+
     /// Returns the longest pause after a block while transactions wait.
     pub fn max_pause_ms(&self) -> u64 {
         match self.min_block_interval_ms {

@@ -4,8 +4,8 @@
 //! There are two constraints. Their arithmetic is in
 //! docs/decisions/0010-limits-follow-from-each-other.md.
 //!
-//! - **Time.** A round leaves `(maxTimeoutMs - EXCHANGE_MS) / 2` for the execution of its block. A
-//!   block should have no more gas than the slowest measured operation uses in that time
+//! - **Time.** A round leaves `(longest timeout - EXCHANGE_MS) / 2` for the execution of its block.
+//!   A block should have no more gas than the slowest measured operation uses in that time
 //!   ([`executable_gas`]). A larger gas limit only causes a warning: the chain works, but slower.
 //! - **Space.** A final block is stored as one *block record* in the block log: block, epoch
 //!   record, proof, receipts and senders. The largest block record that a chain's limits permit
@@ -14,9 +14,11 @@
 //!   start. On a chain of release 0.1, validators avoid such a block instead
 //!   ([`BlockLimits::max_receipt_bytes`]).
 
-use std::ops::RangeInclusive;
+use std::{fmt, ops::RangeInclusive, time::Duration};
 
-use crate::{genesis::ConsensusTiming, membership::MAX_RECORD_BYTES};
+use crate::{
+    ChainParams, genesis::ConsensusTiming, membership::MAX_RECORD_BYTES, params::OldestRelease,
+};
 
 /// Limit on the gas of one transaction under the rules of Osaka (EIP-7825).
 pub const TRANSACTION_GAS_CAP: u64 = 1 << 24;
@@ -96,34 +98,32 @@ const LOG_MIN_BYTES: u64 = 20;
 /// and 2, a header of 1 for the address and for each of four topics, and one of 5 for the data.
 pub const LOG_OVERHEAD_BYTES: u64 = 17;
 
-/// Returns the time that a round has for one execution of its block. The proposer executes the
-/// block while building it, and the other validators after receiving it. Both executions must end
-/// within the longest timeout.
-pub fn execution_budget_ms(timing: &ConsensusTiming) -> u64 {
-    timing.max_timeout_ms.saturating_sub(EXCHANGE_MS) / 2
+/// Returns the longest propose timeout: `maxTimeoutMs`, or what the block period grants.
+pub fn longest_timeout_ms(timing: &ConsensusTiming, block_period: Option<Duration>) -> u64 {
+    let period_timeout_ms = timing.period_timeout(block_period).as_millis() as u64;
+    timing.max_timeout_ms.max(period_timeout_ms)
 }
 
-/// Returns the gas that the reference machine executes in [`execution_budget_ms`] at its slowest
-/// rate.
-pub fn executable_gas(timing: &ConsensusTiming) -> u64 {
-    execution_budget_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
+/// Returns the time that a round has for one execution of its block. If no preview arrives, the
+/// other validators execute the block only after the proposer has. Both executions must end within
+/// the longest timeout.
+fn execution_budget_ms(timing: &ConsensusTiming, block_period: Option<Duration>) -> u64 {
+    longest_timeout_ms(timing, block_period).saturating_sub(EXCHANGE_MS) / 2
+}
+
+/// Returns the gas that the reference machine executes in one round at its slowest rate.
+pub fn executable_gas(timing: &ConsensusTiming, block_period: Option<Duration>) -> u64 {
+    execution_budget_ms(timing, block_period).saturating_mul(SLOWEST_GAS_PER_MS)
 }
 
 /// Returns the default gas limit of a new chain with these timeouts: the gas that can be executed
-/// in a round, but at least [`TRANSACTION_GAS_CAP`].
+/// in a round with any block period, but at least [`TRANSACTION_GAS_CAP`].
 pub fn default_gas_limit(timing: &ConsensusTiming) -> u64 {
-    executable_gas(timing).clamp(TRANSACTION_GAS_CAP, MAX_DEFAULT_GAS_LIMIT)
+    executable_gas(timing, None).clamp(TRANSACTION_GAS_CAP, MAX_DEFAULT_GAS_LIMIT)
 }
 
 /// The warning that a round has too little time to execute the slowest block of a gas limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms ({gas_limit} / {} Mgas/s), \
-     and a round leaves {execution_time_per_round_ms} ms for it (({max_timeout_ms} - {EXCHANGE_MS}) / 2); blocks will need several \
-     rounds under load; lower gasLimit to {max_gas_limit_for_timeouts} or raise axolotl.timing.maxTimeoutMs to \
-     {needed_max_timeout_ms}",
-    SLOWEST_GAS_PER_MS / 1_000
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowBlocksWarning {
     /// The gas limit.
     pub gas_limit: u64,
@@ -137,6 +137,69 @@ pub struct SlowBlocksWarning {
     pub max_gas_limit_for_timeouts: u64,
     /// The longest timeout that this gas limit needs, milliseconds.
     pub needed_max_timeout_ms: u64,
+    /// The chain's minimum block interval, milliseconds. With one, the gas limit caps throughput.
+    pub min_block_interval_ms: u64,
+    /// The largest gas limit once the oldest release is 0.7, if that step would lengthen round 0.
+    pub max_gas_limit_with_period: Option<u64>,
+}
+
+impl fmt::Display for SlowBlocksWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            gas_limit,
+            slowest_block_ms,
+            execution_time_per_round_ms: round_ms,
+            max_timeout_ms,
+            max_gas_limit_for_timeouts: advised_limit,
+            needed_max_timeout_ms,
+            min_block_interval_ms: interval_ms,
+            max_gas_limit_with_period,
+        } = *self;
+
+        write!(
+            f,
+            "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms \
+             ({gas_limit} / {} Mgas/s), and a round leaves {round_ms} ms for it \
+             (({max_timeout_ms} - {EXCHANGE_MS}) / 2); ",
+            SLOWEST_GAS_PER_MS / 1_000
+        )?;
+
+        if interval_ms == 0 {
+            return write!(
+                f,
+                "blocks will need several rounds under load; lower gasLimit to {advised_limit} or \
+                 raise axolotl.timing.maxTimeoutMs to {needed_max_timeout_ms}"
+            );
+        }
+
+        // With a fixed interval a lower gas limit costs throughput, so the advice names the price.
+        let transfers_per_second =
+            (advised_limit / MIN_TRANSACTION_GAS).saturating_mul(1_000) / interval_ms;
+        write!(
+            f,
+            "a leader closes its block when its time is up, but under hostile load blocks may need \
+             several rounds; keep the limit if you trust the senders, or lower gasLimit to \
+             {advised_limit}, which caps the chain at {transfers_per_second} transfers a second"
+        )?;
+        PeriodAdvice(max_gas_limit_with_period).fmt(f)
+    }
+}
+
+/// The end of a warning about the gas limit, which names the step that gives a chain its block
+/// period, and the largest gas limit from then on. It is empty if that step would change nothing.
+pub(crate) struct PeriodAdvice(pub(crate) Option<u64>);
+
+impl fmt::Display for PeriodAdvice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(limit) = self.0 else {
+            return Ok(());
+        };
+        write!(
+            f,
+            "; once every node runs 0.7, `axolotl params set oldest-release=0.7` gives leaders \
+             more of the block interval for building, and allows {limit} gas"
+        )
+    }
 }
 
 /// Checks that the slowest block can be executed within a round.
@@ -144,22 +207,37 @@ pub struct SlowBlocksWarning {
 /// # Errors
 /// When it cannot. Such a chain works, but slowly under hostile load.
 pub fn check_execution_time(
-    gas_limit: u64,
+    params: &ChainParams,
     timing: &ConsensusTiming,
 ) -> Result<(), SlowBlocksWarning> {
-    let gas_limit_max = executable_gas(timing);
-    if gas_limit <= gas_limit_max {
+    let block_period = params.block_period();
+    let max_gas_limit = executable_gas(timing, block_period);
+    if params.gas_limit <= max_gas_limit {
         return Ok(());
     }
 
-    let slowest_ms = gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
+    // The step is worth naming if it lets the leader build for longer, even if the largest gas
+    // limit stays the same.
+    let upgraded = ChainParams {
+        oldest_release: Some(OldestRelease::V0_7),
+        ..*params
+    };
+    let would_build_longer = block_period.is_none()
+        && timing.period_timeout(upgraded.block_period())
+            > Duration::from_millis(timing.propose_timeout_ms);
+    let max_gas_limit_with_period =
+        would_build_longer.then(|| executable_gas(timing, upgraded.block_period()));
+
+    let slowest_ms = params.gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
     Err(SlowBlocksWarning {
-        gas_limit,
+        gas_limit: params.gas_limit,
         slowest_block_ms: slowest_ms,
-        execution_time_per_round_ms: execution_budget_ms(timing),
-        max_timeout_ms: timing.max_timeout_ms,
-        max_gas_limit_for_timeouts: gas_limit_max,
+        execution_time_per_round_ms: execution_budget_ms(timing, block_period),
+        max_timeout_ms: longest_timeout_ms(timing, block_period),
+        max_gas_limit_for_timeouts: max_gas_limit,
         needed_max_timeout_ms: slowest_ms.saturating_mul(2).saturating_add(EXCHANGE_MS),
+        min_block_interval_ms: params.min_block_interval_ms,
+        max_gas_limit_with_period,
     })
 }
 
@@ -361,9 +439,16 @@ mod tests {
 
     #[test]
     fn the_default_gas_limit_is_the_gas_that_can_be_executed_in_one_round() {
+        let check_execution_time = |gas_limit, timing: &ConsensusTiming| {
+            let params = ChainParams {
+                gas_limit,
+                ..ChainParams::default()
+            };
+            check_execution_time(&params, timing)
+        };
         let timing = ConsensusTiming::default();
-        assert_eq!(execution_budget_ms(&timing), 1_200);
-        assert_eq!(executable_gas(&timing), DEFAULT_GAS_LIMIT);
+        assert_eq!(execution_budget_ms(&timing, None), 1_200);
+        assert_eq!(executable_gas(&timing, None), DEFAULT_GAS_LIMIT);
         assert_eq!(default_gas_limit(&timing), DEFAULT_GAS_LIMIT);
         assert_eq!(check_execution_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
         let slow = check_execution_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
@@ -387,9 +472,42 @@ mod tests {
             max_timeout_ms: 1,
             ..timing
         };
-        assert_eq!(executable_gas(&hasty), 0);
+        assert_eq!(executable_gas(&hasty, None), 0);
         assert_eq!(default_gas_limit(&hasty), TRANSACTION_GAS_CAP);
         assert_eq!(default_gas_limit(&patient), MAX_DEFAULT_GAS_LIMIT);
+    }
+
+    #[test]
+    fn the_warning_follows_the_block_period_and_until_then_names_the_step_that_starts_it() {
+        let warning = |min_block_interval_ms, oldest_release| {
+            let params = ChainParams {
+                gas_limit: 700_000_000,
+                min_block_interval_ms,
+                oldest_release,
+                ..ChainParams::default()
+            };
+            check_execution_time(&params, &ConsensusTiming::default()).unwrap_err()
+        };
+        let newest = Some(OldestRelease::V0_7);
+
+        for (interval_ms, oldest_release, advised, advised_after_step) in [
+            (0, None, 20_400_000, None),
+            (0, newest, 20_400_000, None),
+            (500, None, 20_400_000, None),
+            (2_000, None, 20_400_000, Some(20_400_000)),
+            (5_000, None, 20_400_000, Some(34_850_000)),
+            (5_000, newest, 34_850_000, None),
+            (60_000, newest, 62_900_000, None),
+        ] {
+            let found = warning(interval_ms, oldest_release);
+            assert_eq!(found.max_gas_limit_for_timeouts, advised, "{found}");
+            assert_eq!(found.max_gas_limit_with_period, advised_after_step);
+        }
+
+        let with_period = warning(5_000, newest).to_string();
+        assert!(with_period.ends_with("34850000, which caps the chain at 331 transfers a second"));
+        let without = warning(5_000, None).to_string();
+        assert!(without.contains("194 transfers a second; once every node runs 0.7"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ mod schedule;
 mod tests;
 mod values;
 
-use std::{fmt, num::NonZeroU64};
+use std::{fmt, num::NonZeroU64, time::Duration};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -178,6 +178,17 @@ impl ChainParams {
             .authority_signs_short_form
             .then_some(OldestRelease::V0_6);
         self.oldest_release.max(for_short_signatures)
+    }
+
+    /// Returns the *block period*: the minimum block interval, if building counts towards it and
+    /// the time budgets follow it.
+    ///
+    /// Validators of release 0.6 would give up on a leader that builds for so long. A chain that
+    /// they may still run therefore has no period, and only pauses for the interval.
+    pub fn block_period(&self) -> Option<Duration> {
+        let has_period =
+            self.min_block_interval_ms > 0 && self.oldest_release >= Some(OldestRelease::V0_7);
+        has_period.then(|| Duration::from_millis(self.min_block_interval_ms))
     }
 
     /// Clamps a base fee to the range between the floor and its highest allowed multiple.

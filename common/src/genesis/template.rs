@@ -172,13 +172,24 @@ impl GenesisTemplate {
     /// Requires this release for the chain, unless the template allows an older one.
     #[must_use]
     pub fn preferring_newest_release(mut self) -> Self {
-        let allows_release_0_5 = self.axolotl_fields.get("compactStorage") == Some(&false.into());
-        if !allows_release_0_5 {
+        if !self.allows_release_0_5() {
             self.axolotl_fields
                 .entry("oldestRelease")
                 .or_insert(json!(OldestRelease::NEWEST));
         }
         self
+    }
+
+    /// Returns the oldest release of a chain that nodes of this release form from the template.
+    pub fn oldest_release_of_new_chain(&self) -> Option<OldestRelease> {
+        match self.axolotl_fields.get("oldestRelease") {
+            Some(named) => OldestRelease::deserialize(named).ok(),
+            None => (!self.allows_release_0_5()).then_some(OldestRelease::NEWEST),
+        }
+    }
+
+    fn allows_release_0_5(&self) -> bool {
+        self.axolotl_fields.get("compactStorage") == Some(&false.into())
     }
 
     /// Returns the `alloc` object, unless the accounts are in a file.
@@ -341,6 +352,13 @@ impl GenesisTemplate {
             .get(super::FEE_MULTIPLE_FIELD)
             .is_some_and(|multiple| multiple == 1);
         has_fixed_fee && chain.axolotl().max_base_fee_multiple.is_none()
+    }
+
+    /// Returns whether the template has `developmentMode`, while the chain is an ordinary one. Like
+    /// a fixed fee that the chain lacks, this does not count as a difference.
+    pub fn has_development_mode_that_chain_lacks(&self, chain: &GenesisDocument) -> bool {
+        let is_marked = self.axolotl_fields.get(DEVELOPMENT_MODE_FIELD) == Some(&true.into());
+        is_marked && !chain.is_development()
     }
 
     /// Returns the fields in which a chain's genesis contradicts this template, in field order.

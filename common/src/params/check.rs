@@ -14,7 +14,8 @@ use crate::{
     ids::Height,
     limits::{
         BlockLimits, MAX_BLOCK_BYTES_RANGE, MAX_BLOCK_RECORD_BYTES, MAX_CODE_BYTES_RANGE,
-        MAX_TRANSACTION_BYTES_RANGE, MIN_TRANSACTION_GAS, SLOWEST_GAS_PER_MS, check_execution_time,
+        MAX_TRANSACTION_BYTES_RANGE, MIN_TRANSACTION_GAS, PeriodAdvice, SLOWEST_GAS_PER_MS,
+        check_execution_time,
     },
 };
 
@@ -164,8 +165,9 @@ pub enum ParamsWarning {
     /// A round has too little time for the slowest block.
     #[error(
         "gas-limit={gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms ({gas_limit} / {} Mgas/s), and a \
-         round leaves {round_execution_ms} ms for it; under hostile load, blocks above {gas_limit_max} gas may need several rounds",
-        SLOWEST_GAS_PER_MS / 1_000
+         round leaves {round_execution_ms} ms for it; under hostile load, blocks above {gas_limit_max} gas may need several rounds{}",
+        SLOWEST_GAS_PER_MS / 1_000,
+        PeriodAdvice(*.gas_limit_max_with_period)
     )]
     SlowBlocks {
         /// The gas limit.
@@ -178,6 +180,10 @@ pub enum ParamsWarning {
         round_execution_ms: u64,
         /// Largest gas limit that a round has time to execute.
         gas_limit_max: u64,
+        /// The same once the oldest release is 0.7, if that step would lengthen round 0. Only the
+        /// message shows it.
+        #[serde(skip)]
+        gas_limit_max_with_period: Option<u64>,
     },
     /// Without a fee recipient, the reward goes to addresses that are derived from validators'
     /// keys, and from which nobody can spend.
@@ -352,12 +358,13 @@ impl GenesisOnlyParams {
     pub fn warnings(&self, params: &ChainParams) -> Vec<ParamsWarning> {
         let mut warnings = Vec::new();
 
-        if let Err(slow) = check_execution_time(params.gas_limit, &self.timing) {
+        if let Err(slow) = check_execution_time(params, &self.timing) {
             warnings.push(ParamsWarning::SlowBlocks {
                 gas_limit: slow.gas_limit,
                 slowest_block_ms: slow.slowest_block_ms,
                 round_execution_ms: slow.execution_time_per_round_ms,
                 gas_limit_max: slow.max_gas_limit_for_timeouts,
+                gas_limit_max_with_period: slow.max_gas_limit_with_period,
             });
         }
 

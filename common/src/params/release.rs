@@ -35,7 +35,8 @@ pub enum OldestRelease {
     #[serde(rename = "0.6")]
     #[strum(serialize = "0.6")]
     V0_6 = 6,
-    /// Also enables [motions](crate::owners::Motion) and account rules.
+    /// Also enables [motions](crate::owners::Motion), account rules and the
+    /// [block period](super::ChainParams::block_period).
     #[serde(rename = "0.7")]
     #[strum(serialize = "0.7")]
     V0_7 = 7,

@@ -9,8 +9,8 @@ use axolotl_common::{
     recovery::ValidatorSets,
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, StateError,
-    TimeLimit, Transaction, TxSource, build_block, complete_block,
+    Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, PartialBlock,
+    StateError, TimeLimit, Transaction, Tx, TxSource, build_block,
     execution::{RuleCheck, check_account_rules},
     fork_schedule, params_schedule,
     permissions::administrators_are_replaceable,
@@ -173,26 +173,68 @@ impl Chain {
             .with_locked_tip(|_, _| self.shared.execute(block, limit))
     }
 
-    /// Executes the draft of a block on top of the tip, and fills in the results.
+    /// Starts to execute a block on top of the tip, from its header and its first transactions.
     ///
     /// # Errors
-    /// See [`complete_block`].
-    pub fn complete(
+    /// See [`PartialBlock::start`].
+    pub fn start_partial(
         &self,
-        draft: Block,
+        first_part: Block,
         limit: &dyn TimeLimit,
-    ) -> Result<ExecutedBlock, ExecutionError> {
+    ) -> Result<PartialBlock, ExecutionError> {
         self.shared.with_locked_tip(|tip, state| {
-            complete_block(
+            PartialBlock::start(
                 &self.shared.spec,
                 &tip.header,
                 tip.hash,
                 state,
                 tip.governance(&self.shared.spec, &self.validator_sets()),
-                draft,
+                first_part,
                 limit,
-                self.shared.cores,
             )
+        })
+    }
+
+    /// Executes further transactions of a block.
+    ///
+    /// # Errors
+    /// See [`PartialBlock::extend`]. The execution counts as interrupted if the tip has moved.
+    pub fn extend_partial(
+        &self,
+        partial: PartialBlock,
+        transactions: Vec<Tx>,
+        limit: &dyn TimeLimit,
+    ) -> Result<PartialBlock, ExecutionError> {
+        self.with_parent_state(partial.parent_hash(), |state| {
+            partial.extend(&self.shared.spec, state, transactions, limit)
+        })
+    }
+
+    /// Computes the roots of a block that has all its transactions.
+    ///
+    /// # Errors
+    /// See [`PartialBlock::finish`]. The execution counts as interrupted if the tip has moved.
+    pub fn finish_partial(
+        &self,
+        partial: PartialBlock,
+        limit: &dyn TimeLimit,
+    ) -> Result<ExecutedBlock, ExecutionError> {
+        self.with_parent_state(partial.parent_hash(), |state| {
+            partial.finish(state, limit, self.shared.cores)
+        })
+    }
+
+    /// Calls `execute` with the state of the tip, if the tip is still the block `parent_hash`.
+    fn with_parent_state<T>(
+        &self,
+        parent_hash: B256,
+        execute: impl FnOnce(&dyn FlatState) -> Result<T, ExecutionError>,
+    ) -> Result<T, ExecutionError> {
+        self.shared.with_locked_tip(|tip, state| {
+            if tip.hash != parent_hash {
+                return Err(ExecutionError::Interrupted);
+            }
+            execute(state)
         })
     }
 

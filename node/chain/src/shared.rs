@@ -107,10 +107,10 @@ impl SharedChainState {
 
     /// Runs an execution on the tip, and keeps the tip from moving meanwhile. Fails if the chain
     /// has no state yet, because executing on the empty store would give a wrong result.
-    pub(super) fn with_locked_tip(
+    pub(super) fn with_locked_tip<T>(
         &self,
-        execute: impl FnOnce(&Head, &dyn FlatState) -> Result<ExecutedBlock, ExecutionError>,
-    ) -> Result<ExecutedBlock, ExecutionError> {
+        execute: impl FnOnce(&Head, &dyn FlatState) -> Result<T, ExecutionError>,
+    ) -> Result<T, ExecutionError> {
         if self.lacks_state() {
             return Err(StateError(StateUnavailable::Missing.to_string()).into());
         }

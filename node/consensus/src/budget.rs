@@ -8,6 +8,9 @@
 //! otherwise propose an oversized block at each of them. Within a height, each round has half the
 //! budget of the previous one, and late rounds propose empty blocks.
 //!
+//! A block period lengthens the propose timeout of round 0, and that round's budget with it. Later
+//! rounds have the ordinary timeouts, and so the ordinary budgets.
+//!
 //! A node can only time its own executions. From outside, a slow peer looks like a lost message or
 //! a stalled disk. The only difference is that a slow peer makes proposals fail repeatedly.
 
@@ -17,6 +20,8 @@ mod tests;
 use std::time::Duration;
 
 use axolotl_common::{Round, genesis::ConsensusTiming};
+
+use crate::mutant;
 
 /// The maximum budget is the propose timeout divided by this. The rest of the timeout is left for
 /// sending the block, and for its execution by the other validators, which may be slower.
@@ -32,8 +37,9 @@ const FIRST_EMPTY_ROUND: u32 = 6;
 const REPEAT_WINDOW_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
-pub fn max_build_budget(timing: &ConsensusTiming) -> Duration {
-    Duration::from_millis(timing.propose_timeout_ms) / MAX_BUDGET_DIVISOR
+pub fn max_build_budget(timing: &ConsensusTiming, block_period: Option<Duration>) -> Duration {
+    let propose_timeout = Duration::from_millis(timing.propose_timeout_ms);
+    propose_timeout.max(timing.period_timeout(block_period)) / MAX_BUDGET_DIVISOR
 }
 
 /// How round 0 of a height ended, as far as this node saw.
@@ -52,8 +58,11 @@ pub(crate) enum FirstRoundOutcome {
 /// The build budget of the blocks that this node proposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockBuildTimeBudget {
+    /// The maximum budget without a block period.
     max_budget: Duration,
-    /// The budget of round 0 of the next height.
+    /// The maximum budget of round 0 with the block period in force.
+    max_first_round_budget: Duration,
+    /// The budget of round 0 of the next height, before a block period scales it.
     current_budget: Duration,
     /// For how many more heights a failed proposal counts as a repeat of the last one.
     heights_left_in_failure_window: u32,
@@ -61,11 +70,19 @@ pub(crate) struct BlockBuildTimeBudget {
 
 impl BlockBuildTimeBudget {
     pub(crate) fn new(timing: &ConsensusTiming) -> Self {
-        let max_budget = max_build_budget(timing);
+        let max_budget = max_build_budget(timing, None);
         Self {
             max_budget,
+            max_first_round_budget: max_budget,
             current_budget: max_budget,
             heights_left_in_failure_window: 0,
+        }
+    }
+
+    /// Scales the budget of round 0 to the block period in force.
+    pub(crate) fn follow_period(&mut self, timing: &ConsensusTiming, period: Option<Duration>) {
+        if !mutant!(PeriodBudgetIgnored) {
+            self.max_first_round_budget = max_build_budget(timing, period);
         }
     }
 
@@ -99,9 +116,17 @@ impl BlockBuildTimeBudget {
     /// Returns the budget of a block for this round. With zero, the block gets no transactions.
     pub(crate) fn in_round(&self, round: Round) -> Duration {
         if round.0 >= FIRST_EMPTY_ROUND {
-            Duration::ZERO
+            return Duration::ZERO;
+        }
+
+        let budget = self.current_budget / (1 << round.0);
+        let is_scaled = self.max_first_round_budget > self.max_budget
+            && (round == Round(0) || mutant!(PeriodBudgetInLaterRounds));
+        if is_scaled {
+            let share = budget.div_duration_f64(self.max_budget);
+            self.max_first_round_budget.mul_f64(share)
         } else {
-            self.current_budget / (1 << round.0)
+            budget
         }
     }
 }

@@ -79,6 +79,8 @@ pub struct HeightStart {
 pub struct ConsensusParams {
     /// See [`ConsensusTiming::min_block_interval_ms`].
     pub min_block_interval_ms: u64,
+    /// See [`ChainParams::block_period`](axolotl_common::ChainParams::block_period).
+    pub block_period: Option<Duration>,
     /// See [`ConsensusTiming::empty_block_interval_ms`].
     pub empty_block_interval_ms: u64,
     /// See [`ConsensusConfig::max_block_bytes`].

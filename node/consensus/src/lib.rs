@@ -99,6 +99,7 @@ pub mod message;
 pub mod mutants;
 mod pace;
 mod pending;
+mod previews;
 mod proposer;
 mod pruning;
 mod relative_position;
@@ -137,6 +138,10 @@ pub use log_record::{LogEntry, LogRecord};
 pub use message::{DecodeError, Message, MessageKind, SignedVote};
 pub use pace::BATCH_GAS;
 pub use pending::PlannedRecordRefusal;
+pub use previews::{
+    MAX_PREVIEW_PARTS, PREVIEW_FRAME_BYTES, PreviewJob, PreviewLimits, PreviewPart,
+    PreviewScheduler,
+};
 pub use proposer::{LeaderTerms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::RelayLimiter;

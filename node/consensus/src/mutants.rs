@@ -115,6 +115,28 @@ axolotl_common::mutants! {
     HeavyWithoutPause,
     /// The leader keeps a heavy block whose round has failed, and proposes it later.
     HeavyBlockKept,
+    /// The leader builds for the ordinary time, however long the block period is.
+    PeriodBudgetIgnored,
+    /// The block period also scales the build budget of later rounds, whose timeouts are short.
+    PeriodBudgetInLaterRounds,
+    /// Round 0 has the ordinary propose timeout, although the leader builds for longer.
+    PeriodTimeoutIgnored,
+    /// The block period extends the propose timeout of every round.
+    PeriodTimeoutInLaterRounds,
+    /// The block period starts only when the last block is stored.
+    BuildingOutsidePeriod,
+    /// The node executes the preview of any peer.
+    PreviewFromAnybody,
+    /// The node executes the parts of a preview as they come, even if repeated or after a gap.
+    PreviewPartsInAnyOrder,
+    /// The parts of a preview may exceed the size of a block.
+    PreviewWithoutEnd,
+    /// Each part of a preview gets a new deadline.
+    PreviewDeadlineRenewed,
+    /// The node executes another preview at a height whose first one was cancelled.
+    PreviewRepeated,
+    /// The check of a proposal waits behind the preview of another block.
+    OtherPreviewAwaited,
     /// The node votes at once for whatever change of the validators the authority signed.
     ChangeDelayIgnored,
     /// The node gives seats to keys that have not accepted them.

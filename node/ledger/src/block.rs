@@ -122,17 +122,12 @@ impl Block {
     /// RLP of `[header, [transaction...], [request...]]`; each transaction is a string that holds
     /// its EIP-2718 encoding.
     pub fn encode(&self) -> Vec<u8> {
-        let transactions = list_payload(self.transactions.iter().map(|tx| &tx.raw()[..]));
+        let transactions = list_payload(self.raw_transactions());
         let requests = list_payload(self.requests.iter().map(|request| &request[..]));
-        let list = |payload_length| RlpHeader {
-            list: true,
-            payload_length,
-        };
-        let payload = self.header.length()
-            + list(transactions).length_with_payload()
-            + list(requests).length_with_payload();
-        let mut out = Vec::with_capacity(list(payload).length_with_payload());
-        list(payload).encode(&mut out);
+        let outer_list = block_list(&self.header, transactions, requests);
+
+        let mut out = Vec::with_capacity(outer_list.length_with_payload());
+        outer_list.encode(&mut out);
         self.header.encode(&mut out);
         list(transactions).encode(&mut out);
         for tx in &self.transactions {
@@ -218,10 +213,6 @@ pub fn ethereum_encoding<'a>(
     transactions: impl Iterator<Item = &'a [u8]> + Clone,
 ) -> Vec<u8> {
     let payload_length = transactions.clone().map(ethereum_length).sum();
-    let list = |payload_length| RlpHeader {
-        list: true,
-        payload_length,
-    };
     let payload = header.length() + list(payload_length).length_with_payload() + 2;
     let mut out = Vec::with_capacity(list(payload).length_with_payload());
     list(payload).encode(&mut out);
@@ -242,10 +233,6 @@ pub fn ethereum_size<'a>(
     header: &Header,
     transactions: impl Iterator<Item = &'a [u8]> + Clone,
 ) -> usize {
-    let list = |payload_length| RlpHeader {
-        list: true,
-        payload_length,
-    };
     let transactions = list(transactions.map(ethereum_length).sum());
     list(header.length() + transactions.length_with_payload() + 2).length_with_payload()
 }
@@ -263,8 +250,22 @@ fn ethereum_length(transaction: &[u8]) -> usize {
     }
 }
 
+fn list(payload_length: usize) -> RlpHeader {
+    RlpHeader {
+        list: true,
+        payload_length,
+    }
+}
+
+/// Returns the outer list of an encoded block, given the payload lengths of its two inner lists.
+pub(crate) fn block_list(header: &Header, transactions: usize, requests: usize) -> RlpHeader {
+    let inner_lists =
+        list(transactions).length_with_payload() + list(requests).length_with_payload();
+    list(header.length() + inner_lists)
+}
+
 /// Length of the strings inside an RLP list.
-fn list_payload<'a>(items: impl Iterator<Item = &'a [u8]>) -> usize {
+pub(crate) fn list_payload<'a>(items: impl Iterator<Item = &'a [u8]>) -> usize {
     items.map(|item| item.length()).sum()
 }
 

@@ -44,10 +44,10 @@ pub use base_fee::next_base_fee;
 pub use block::{Block, BlockError};
 pub use execution::{
     BlockAttributes, CallError, CallOutcome, CallRequest, DueRecord, ExecutedBlock, ExecutionError,
-    Governance, InvalidBlock, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, Replay, RequestFault,
-    Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError, SkipReason,
-    StateOverride, StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits, TraceMemory,
-    TxSource, Unlimited, build_block, call, complete_block, create_access_list, estimate_gas,
+    Governance, InvalidBlock, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, PartialBlock, Replay,
+    RequestFault, Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError,
+    SkipReason, StateOverride, StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits,
+    TraceMemory, TxSource, Unlimited, build_block, call, create_access_list, estimate_gas,
     execute_block, precompiles, simulate, trace_call, unsigned,
 };
 pub use forks::{UnknownFork, fork_schedule};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    Member, NodeId, PublicKey, VolumeId,
+    ChainParams, Member, NodeId, PublicKey, VolumeId,
     genesis::{GenesisDifference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
     json,
     limits::check_execution_time,
@@ -63,6 +63,9 @@ pub struct TemplateFile {
     pub template: GenesisTemplate,
     /// The parameters of a chain formed from it, with a stand-in validator.
     pub spec: Arc<ChainSpec>,
+    /// The parameters of a new chain. Unlike those of `spec`, they have the oldest release that is
+    /// filled in when the chain forms.
+    pub params: ChainParams,
     /// The standard contracts that it has; all if its accounts are in memory, where they can be added.
     pub possible_contracts: Vec<StandardContract>,
     /// The file as releases up to c010081 put it into a genesis.
@@ -123,12 +126,17 @@ impl TemplateFile {
         if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
             findings.push(Issue::Future { time, now }.at("timestamp"));
         }
-        if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+        let params = ChainParams {
+            oldest_release: template.oldest_release_of_new_chain(),
+            ..spec.genesis_params()
+        };
+        if let Err(slow) = check_execution_time(&params, &spec.genesis.axolotl().timing) {
             findings.push(Issue::Slow(slow).at("gasLimit"));
         }
         Ok(Self {
             template,
             spec,
+            params,
             possible_contracts: alloc.map_or(standard_contracts::ALL.to_vec(), |alloc| {
                 alloc.standard_contracts.clone()
             }),

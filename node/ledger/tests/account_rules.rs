@@ -6,8 +6,8 @@ use alloy_consensus::TxLegacy;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_common::{ParamsChange, genesis::GenesisDocument};
 use axolotl_ledger::{
-    Block, ChainSpec, Cores, ExecutionError, FieldFault, InvalidBlock, Role, SkipReason, TimeLimit,
-    TransactionError, Tx, build_block,
+    Block, ChainSpec, ExecutionError, FieldFault, InvalidBlock, Role, SkipReason, TimeLimit,
+    TransactionError, Tx,
     execution::{MAX_RULE_GAS, RuleCheck, check_account_rules},
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
@@ -249,18 +249,7 @@ fn a_check_that_runs_out_of_time_is_no_refusal() {
     let mut chain = ruled(document(BURN_AND_ALLOW));
     let tx = pay(&mut chain, 1);
     let mut queue = Queue::new(vec![tx.clone()]);
-    build_block(
-        &chain.spec,
-        &chain.head,
-        chain.hash,
-        &chain.state,
-        chain.governance(),
-        chain.attributes(),
-        &mut queue,
-        &Countdown(Cell::new(20)),
-        Cores::ONE,
-    )
-    .unwrap();
+    chain.build_within(&mut queue, &Countdown(Cell::new(20)));
     assert_eq!(
         (queue.interrupted, queue.discarded),
         (vec![tx.hash()], vec![])

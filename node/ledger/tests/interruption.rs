@@ -8,8 +8,8 @@ use std::{
 use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind, U256};
 use axolotl_ledger::{
-    CallError, CallRequest, Cores, ExecutedBlock, ExecutionError, StateOverrides, TimeLimit, Tx,
-    build_block, call, estimate_gas, execute_block,
+    CallError, CallRequest, Cores, ExecutionError, StateOverrides, TimeLimit, Tx, call,
+    estimate_gas, execute_block,
 };
 use serde_json::json;
 
@@ -44,21 +44,6 @@ fn chain() -> TestChain {
     TestChain::new(&[(LOOP, json!({ "balance": "0", "code": "0x5b5f56" }))])
 }
 
-fn build(chain: &TestChain, source: &mut Queue, limit: &dyn TimeLimit) -> ExecutedBlock {
-    build_block(
-        &chain.spec,
-        &chain.head,
-        chain.hash,
-        &chain.state,
-        chain.governance(),
-        chain.attributes(),
-        source,
-        limit,
-        Cores::ONE,
-    )
-    .unwrap()
-}
-
 /// A transfer, something that takes all its gas, and another transfer.
 fn three(chain: &mut TestChain, to: Address, input: Bytes) -> [Tx; 3] {
     let someone = TxKind::Call(Address::repeat_byte(1));
@@ -76,13 +61,13 @@ fn what_is_interrupted_leaves_nothing_behind() {
     let without = chain.build(&mut Queue::new(vec![first.clone(), last.clone()]));
     for look in [2, 3, 4, 10, 100, 1_000] {
         let mut source = Queue::new(vec![first.clone(), endless.clone(), last.clone()]);
-        let built = build(&chain, &mut source, &AtLook(Cell::new(look)));
+        let built = chain.build_within(&mut source, &AtLook(Cell::new(look)));
         assert_eq!(source.interrupted, [endless.hash()], "at look {look}");
         assert_same(&built, &without);
     }
     // With time enough it is in the block, and has used up its gas.
     let mut source = Queue::new(vec![first, endless, last]);
-    let built = build(&chain, &mut source, &Always(Duration::MAX));
+    let built = chain.build_within(&mut source, &Always(Duration::MAX));
     assert!(source.interrupted.is_empty());
     assert_eq!(built.receipts[1].gas_used, GAS);
     let [ref ok, ref out_of_gas, ref after] = built.receipts[..] else {
@@ -134,7 +119,7 @@ fn a_precompile_is_started_if_it_can_end_in_time_or_cannot_be_paid() {
         let input = [lengths.concat(), vec![0xff; 1_024 + exponent]].concat();
         let [_, modexp, _] = three(&mut chain, Address::with_last_byte(5), input.into());
         let mut source = Queue::new(vec![modexp]);
-        let built = build(&chain, &mut source, &Always(left));
+        let built = chain.build_within(&mut source, &Always(left));
         assert_eq!(
             built.receipts.first().map(|receipt| receipt.success),
             success,
@@ -217,7 +202,7 @@ fn root_time_is_reserved_once_for_each_key_of_a_block() {
         chain.tx(from, TxKind::Call(contract), 0, input, 100_000)
     });
     let reserved = Reserved::default();
-    build(&chain, &mut Queue::new(stores.to_vec()), &reserved);
+    chain.build_within(&mut Queue::new(stores.to_vec()), &reserved);
     // Sender, beneficiary, contract and slot; nothing; a slot; a sender.
     assert_eq!(*reserved.0.borrow(), [4, 0, 1, 1]);
 }

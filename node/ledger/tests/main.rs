@@ -12,6 +12,7 @@ mod interruption;
 mod limits;
 mod osaka;
 mod params;
+mod partial;
 mod permissions;
 mod records;
 mod replay;

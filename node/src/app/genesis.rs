@@ -5,9 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, TrustedBlock};
-use axolotl_common::{
-    Hash, NodeId, PublicKey, genesis::GenesisDocument, limits::check_execution_time,
-};
+use axolotl_common::{Hash, NodeId, PublicKey, genesis::GenesisDocument};
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
@@ -237,17 +235,14 @@ fn check_pinned(
         .map_err(|why| Faults::one(format!("{source}: {why}")))
 }
 
-/// Warns of settings of a genesis that its owner may not want: accounts whose private keys are public,
-/// fixed validators, blocks that take longer than a round.
+/// Warns of settings of a genesis that its owner may not want: accounts whose private keys are
+/// public, and fixed validators.
 pub(super) fn warn_about(spec: &ChainSpec, has_dev_accounts: bool) {
     if has_dev_accounts {
         tracing::warn!(
             "DEVELOPMENT GENESIS: its accounts come from the mnemonic \"test test … junk\", whose keys everybody knows; \
              never put value on this chain"
         );
-    }
-    if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
-        tracing::warn!("genesis: {slow}");
     }
     if spec.genesis.axolotl().authority_key.is_none() {
         tracing::warn!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use axolotl_chain::Chain;
-use axolotl_common::{NodeId, health::Unready};
+use axolotl_common::{NodeId, health::Unready, limits::check_execution_time};
 
 use axolotl_engine::{
     engine::{PreviousRunState, repair_from_log},
@@ -70,6 +70,7 @@ impl Storage {
         let (repaired, dir) = (chain.clone(), data.consensus_dir());
         tokio::task::spawn_blocking(move || repair_from_log(&repaired, &dir)).await??;
         genesis::check_trusted(&chain, config.trusted_block)?;
+        warn_of_slow_blocks(&chain);
 
         let (log, report) = ConsensusLog::open(&data.consensus_dir())?;
         for stretch in &report.damage {
@@ -148,4 +149,12 @@ async fn open_pool(
         (txpool, readmission)
     });
     opened.await.context("the pool cannot be opened")
+}
+
+/// Warns if a round has too little time for the slowest block that the parameters in force allow.
+fn warn_of_slow_blocks(chain: &Chain) {
+    let params = chain.params_above(&chain.head());
+    if let Err(slow) = check_execution_time(&params, &chain.spec().genesis.axolotl().timing) {
+        tracing::warn!("{slow}");
+    }
 }

@@ -188,6 +188,7 @@ fn tables() -> Vec<Table> {
                     slowest_block_ms: 1_765,
                     round_execution_ms: 1_200,
                     gas_limit_max: 20_400_000,
+                    gas_limit_max_with_period: None,
                 },
                 ParamsWarning::RewardUnspendable,
                 ParamsWarning::Unaffordable {

@@ -91,7 +91,7 @@ const EXCEPT: &[(&str, &str)] = &[
     ),
     (
         "node/engine/src/engine/previews.rs",
-        "splits blocks that were read before, which `block` covers",
+        "three bytes of framing, and a block, which `block` covers",
     ),
     (
         "registry/src/etcd.rs",

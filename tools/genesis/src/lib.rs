@@ -25,7 +25,7 @@ use axolotl_client::{
     wallet::store::create_exclusive,
 };
 use axolotl_common::{
-    FaultModel, Member, NodeId, PublicKey, QuorumRule, VolumeId,
+    ChainParams, FaultModel, Member, NodeId, PublicKey, QuorumRule, VolumeId,
     genesis::{
         DEFAULT_CHANGE_DELAY_MS, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
         GenesisDocument, MAX_TEMPLATE_BYTES, chain_config,
@@ -33,7 +33,7 @@ use axolotl_common::{
     ids::ParseIdError,
     limits::{
         DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, EXCHANGE_MS, MAX_BLOCK_RECORD_BYTES,
-        SLOWEST_GAS_PER_MS, check_execution_time, executable_gas,
+        SLOWEST_GAS_PER_MS, check_execution_time, executable_gas, longest_timeout_ms,
     },
     owners::FoundingOwner,
     params::MaxBaseFeeMultiple,
@@ -307,6 +307,7 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
                     .with_context(|| args.file.display().to_string())?;
                 check(
                     &template.spec,
+                    &template.params,
                     true,
                     warnings.iter().map(ToString::to_string).collect(),
                     &args,
@@ -314,11 +315,12 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
             }
             Either::Genesis(spec, _) => {
                 let findings = findings_in(spec.genesis.value());
-                let slow =
-                    check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
+                let params = spec.genesis_params();
+                let slow = check_execution_time(&params, &spec.genesis.axolotl().timing).err();
                 let warnings = findings.iter().map(ToString::to_string);
                 check(
                     &spec,
+                    &params,
                     false,
                     warnings.chain(slow.map(|slow| slow.to_string())).collect(),
                     &args,
@@ -456,6 +458,7 @@ pub fn warn_of(findings: &[impl std::fmt::Display]) {
 /// Prints the result of a check. A template has no hashes yet.
 fn check(
     spec: &ChainSpec,
+    params: &ChainParams,
     is_template: bool,
     warnings: Vec<String>,
     args: &FileArgs,
@@ -463,7 +466,7 @@ fn check(
     let timing = &spec.genesis.axolotl().timing;
     let hash = (!is_template).then_some(spec.chain.genesis_hash);
     let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
-    let executable = executable_gas(timing);
+    let executable = executable_gas(timing, params.block_period());
     let record = spec.block_limits().largest_record();
     if args.output.json {
         output::print_json(&json!({
@@ -508,7 +511,7 @@ fn check(
                 format!(
                     "{executable} ({} Mgas/s x ({} - {EXCHANGE_MS}) ms / 2)",
                     SLOWEST_GAS_PER_MS / 1_000,
-                    timing.max_timeout_ms
+                    longest_timeout_ms(timing, params.block_period())
                 ),
             ),
             (
@@ -535,7 +538,8 @@ fn check(
 
 /// Warns when the slowest block takes longer than a round allows.
 fn warn_of_slow_blocks(spec: &ChainSpec) {
-    if let Err(slow) = check_execution_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+    let timing = &spec.genesis.axolotl().timing;
+    if let Err(slow) = check_execution_time(&spec.genesis_params(), timing) {
         output::note(&format!("warning: {slow}"));
     }
 }

@@ -120,6 +120,13 @@ pub(super) fn check(
                  `axolotl params set max-base-fee-multiple=1` sets it",
             );
         }
+        let template = &template.template;
+        if chain.is_some_and(|chain| template.has_development_mode_that_chain_lacks(chain)) {
+            args.note(
+                "warning: the template's developmentMode has no effect on this chain, which was created without it; \
+                 `axolotl down --wipe` deletes the chain, and the next start creates a development chain",
+            );
+        }
     }
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));

@@ -29,8 +29,8 @@ use sim::{
     losses::random_loss,
     lost_votes, members, motion_records,
     motions::{Ending, vote},
-    outages, owners, random_setup, run, schedules, thefts, vetoes,
-    world::{Setup, heavy::Heavy},
+    outages, owners, previews, random_setup, run, schedules, thefts, vetoes,
+    world::{Setup, heavy::Heavy, period},
 };
 
 /// A rule that is switched off.
@@ -384,6 +384,58 @@ fn detects_validators_granting_a_leader_unlimited_extended_rounds_for_heavy_bloc
     finds(Mutant::HeavyWithoutPause, "heavy share", 4, |seed| {
         greedy.clone().among(4, seed)
     });
+}
+
+#[test]
+fn detects_a_leader_that_builds_only_briefly_despite_a_long_block_period() {
+    finds(Mutant::PeriodBudgetIgnored, "period budget", 4, |seed| {
+        period::full_blocks(seed, 4)
+    });
+}
+
+#[test]
+fn detects_validators_that_give_up_on_a_block_built_within_the_block_period() {
+    finds(Mutant::PeriodTimeoutIgnored, "period rounds", 4, |seed| {
+        period::full_blocks(seed, 4)
+    });
+}
+
+#[test]
+fn detects_full_blocks_that_lengthen_the_block_period() {
+    finds(Mutant::BuildingOutsidePeriod, "period length", 4, |seed| {
+        period::full_blocks(seed, 4)
+    });
+}
+
+#[test]
+fn detects_a_block_of_a_later_round_that_is_too_slow_for_its_timeouts() {
+    let mutant = Mutant::PeriodBudgetInLaterRounds;
+    finds(mutant, "period rounds", 4, |seed| {
+        period::silent_proposers(seed, 1)
+    });
+}
+
+#[test]
+fn detects_silent_proposers_that_cost_a_block_period_each() {
+    let mutant = Mutant::PeriodTimeoutInLaterRounds;
+    finds(mutant, "period length", 4, |seed| {
+        period::silent_proposers(seed, 2)
+    });
+}
+
+#[test]
+fn detects_each_way_in_which_a_preview_could_waste_more_than_one_block() {
+    for (mutant, rule) in [
+        (Mutant::PreviewFromAnybody, "preview author"),
+        (Mutant::PreviewPartsInAnyOrder, "preview order"),
+        (Mutant::PreviewWithoutEnd, "preview size"),
+        (Mutant::PreviewDeadlineRenewed, "preview deadline"),
+        (Mutant::PreviewRepeated, "preview once"),
+        (Mutant::OtherPreviewAwaited, "preview cancelled"),
+    ] {
+        let breaks_rule = |seed| mutant.during(|| previews::run(seed)) == Err(rule);
+        assert!(sim::seeds(20).into_iter().any(breaks_rule), "{mutant:?}");
+    }
 }
 
 // Lost quorums: rules of a node.

@@ -639,6 +639,7 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
     {
         let limits = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
+            block_period: None,
             empty_block_interval_ms,
             max_block_bytes: 1_000,
             gas_limit_if_fee_is_fixed: None,

@@ -80,6 +80,7 @@ impl Driver {
         }
 
         current.round_of_running_build = Some(round);
+        current.block_started_at = Some(self.now);
         self.block_pacer.note_build_started(self.now);
 
         let height = current.height_start.height;

@@ -154,22 +154,17 @@ impl Driver {
             carries_epoch_record: summary.carries_epoch_record,
         });
 
-        // A block without a quorum may take as long as all three timeouts of the round together.
-        // If the round ends sooner, the check is cancelled then.
-        let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
-            .map(|kind| timeout(&self.config.timing, kind, round).max(current.min_step_timeout));
-        let round_duration =
-            step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now);
+        let height = current.height_start.height;
         let time_limit = if has_quorum && mutant!(BackedBlockLimited) {
             Some(Duration::from_millis(500))
         } else if has_quorum || mutant!(CheckWithoutEnd) {
             None
         } else {
-            Some(round_duration)
+            Some(self.execution_time_limit(round))
         };
 
         self.effects.push(Effect::CheckBlock {
-            height: current.height_start.height,
+            height,
             round,
             block,
             block_bytes,

@@ -20,7 +20,7 @@ impl Driver {
     }
 
     /// Returns the duration of one of the core's timers: the configured timeout, extended for
-    /// network latency, for a heavy block and for slow executions.
+    /// network latency, for a heavy block, for the block period and for slow executions.
     pub(super) fn step_timeout(&self, kind: TimerKind, round: Round) -> Duration {
         let configured_timeout = timeout(&self.config.timing, kind, round);
         let Some(current) = &self.current_height else {
@@ -59,6 +59,7 @@ impl Driver {
 
         let max_timeout = Duration::from_millis(self.config.timing.max_timeout_ms);
         let duration = (configured_timeout + network_delay).min(max_timeout) + heavy_extension;
+        let duration = duration.max(self.period_timeout(kind, round));
         if mutant!(TimeoutCapped) {
             return duration;
         }
@@ -66,6 +67,38 @@ impl Driver {
         // `min_step_timeout` grows with slow executions, and overrides the configured maximum.
         // Otherwise a block that takes longer than the longest round could never be decided.
         duration.max(current.min_step_timeout)
+    }
+
+    /// Returns the time to which the block period extends a timer, or zero if it does not.
+    ///
+    /// Only the leader gets more time. If later proposers did too, several silent validators would
+    /// cost a period each, and look like a halt.
+    fn period_timeout(&self, kind: TimerKind, round: Round) -> Duration {
+        let is_extended = kind == TimerKind::Propose
+            && (round == Round(0) || mutant!(PeriodTimeoutInLaterRounds))
+            && !mutant!(PeriodTimeoutIgnored);
+        if is_extended {
+            self.config.timing.period_timeout(self.block_period())
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns how long a block without a quorum may execute in a round: for all three timeouts
+    /// together. If the round ends sooner, the execution is cancelled then.
+    pub(super) fn execution_time_limit(&self, round: Round) -> Duration {
+        let min_step_timeout = self
+            .current_height
+            .as_ref()
+            .map_or(Duration::ZERO, |current| current.min_step_timeout);
+        let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit];
+        let step_timeouts = step_timeouts.map(|kind| {
+            timeout(&self.config.timing, kind, round)
+                .max(self.period_timeout(kind, round))
+                .max(min_step_timeout)
+        });
+
+        step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now)
     }
 
     /// Returns the successor to name in this node's block, if the leader's term allows one.

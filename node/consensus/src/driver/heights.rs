@@ -196,6 +196,8 @@ impl Driver {
         if let Some(limits) = start.consensus_params {
             self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
             self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
+            self.build_budget
+                .follow_period(&self.config.timing, limits.block_period);
             self.config.max_block_bytes = limits.max_block_bytes;
             self.largest_block_size_limit_seen = self
                 .largest_block_size_limit_seen
@@ -220,6 +222,12 @@ impl Driver {
         let committee = Committee::new(&start, self.config.leader_terms);
         let core = TendermintCore::new(height, committee.clone(), &self.signer, false);
 
+        let parent_started_at = self
+            .current_height
+            .as_ref()
+            .filter(|previous| previous.height_start.height.next() == height)
+            .and_then(|previous| previous.block_started_at);
+
         // A block that was built in the previous epoch may be invalid in the new one, even at the
         // same height. Only the mutant carries such a block over.
         let unproposed_block = match self.current_height.take() {
@@ -232,6 +240,8 @@ impl Driver {
         self.current_height = Some(CurrentHeight {
             height_start: start,
             entered_at: now,
+            block_started_at: None,
+            parent_started_at,
             committee,
             core,
             phase: HeightPhase::AwaitingAmnesiaCheck(records),
@@ -454,9 +464,24 @@ impl Driver {
         self.start_or_wait_for_work()
     }
 
-    /// Returns the length of the pause: the configured one, or less if this node is the leader and
-    /// expects a full batch of transactions sooner.
+    /// Returns what is left of the block period, if the chain has one and its start is known.
+    ///
+    /// The builder of the last block counts from the start of its build, and the other validators
+    /// from its proposal. So their timeouts do not run while the leader still pauses, and every
+    /// block brings their clocks back in step.
+    fn rest_of_block_period(&self) -> Option<Duration> {
+        let started_at = self.current_height.as_ref()?.parent_started_at?;
+        let ends_at = started_at + self.block_period()?;
+        (!mutant!(BuildingOutsidePeriod)).then(|| ends_at.saturating_sub(self.now))
+    }
+
+    /// Returns the length of the pause: the rest of the block period, or else the configured pause.
+    /// The leader shortens a batch timeout if it expects a full batch of transactions sooner.
     fn pause_before_first_round(&self) -> Duration {
+        if let Some(rest_of_period) = self.rest_of_block_period() {
+            return rest_of_period;
+        }
+
         let full_pause = timeout(&self.config.timing, TimerKind::NextBlock, Round(0));
         if !self.may_shorten_pause() {
             return full_pause;

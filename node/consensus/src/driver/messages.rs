@@ -168,6 +168,7 @@ impl Driver {
 
         let is_new_proposal = current.proposals_in_core.insert(ProposalKey::of(&proposal));
         if is_new_proposal {
+            current.block_started_at = Some(self.now);
             self.feed_core(CoreInput::Entry(LogEntry::Proposal(signed)))?;
         }
 

@@ -77,6 +77,7 @@ use crate::{
     message::{Message, Payload, PolkaCertificate, Proposal, SignedProposal, SignedVote},
     mutant,
     pace::BlockPacer,
+    previews::PreviewLimits,
     signatures::ConsensusSigner,
     summaries::BlockSummaryCache,
 };
@@ -145,6 +146,12 @@ struct CurrentHeight {
     height_start: HeightStart,
     /// When this node entered the height.
     entered_at: Now,
+    /// The latest time at which a block of this height is known to have started: when this node
+    /// started to build one, or when another validator's proposal arrived.
+    block_started_at: Option<Now>,
+    /// The last value of `block_started_at` at the height below, from which the block period runs.
+    /// `None` if this node did not take part in that height.
+    parent_started_at: Option<Now>,
     committee: Committee,
     core: TendermintCore,
     phase: HeightPhase,
@@ -415,6 +422,16 @@ impl Driver {
         Some(*current.committee.proposer(round))
     }
 
+    /// Returns what the current round allows a preview, or `None` before the first height.
+    pub fn preview_limits(&self) -> Option<PreviewLimits> {
+        Some(PreviewLimits {
+            height: self.height()?,
+            proposer: self.proposer()?,
+            max_block_bytes: self.config.max_block_bytes,
+            time_limit: self.execution_time_limit(self.round().unwrap_or_default()),
+        })
+    }
+
     /// Returns whether this node is a validator of the current height.
     pub fn is_validator(&self) -> bool {
         let me = self.signer.public_key();
@@ -585,6 +602,12 @@ impl Driver {
     /// Returns whether this node is the proposer of round 0 of the current height.
     fn is_leader(&self) -> bool {
         self.proposer_of(Round(0)) == Some(self.signer.public_key())
+    }
+
+    /// Returns the block period of the current height, if it has one.
+    fn block_period(&self) -> Option<Duration> {
+        let current = self.current_height.as_ref()?;
+        current.height_start.consensus_params?.block_period
     }
 
     fn is_decided(&self) -> bool {

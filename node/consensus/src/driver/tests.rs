@@ -402,6 +402,7 @@ fn a_changed_block_size_limit_and_block_interval_apply_from_the_height_that_brin
     );
     let limits = Some(crate::ConsensusParams {
         min_block_interval_ms: 700,
+        block_period: None,
         empty_block_interval_ms: 1_000,
         max_block_bytes: 2_000,
         gas_limit_if_fee_is_fixed: None,
@@ -452,6 +453,7 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
         let mut next = start(6, &set, Some(key(1).public()));
         next.consensus_params = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
+            block_period: None,
             empty_block_interval_ms: 5_000,
             max_block_bytes: 1_000,
             gas_limit_if_fee_is_fixed: fixed_fee_gas_limit,

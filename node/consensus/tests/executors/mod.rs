@@ -8,10 +8,10 @@ use crate::{
     sim::{
         faults::{Fault, Plan},
         losses::random_loss,
-        random_setup, rate, run,
+        previews, random_setup, rate, run,
         schedules::with_speeds,
         seeds, steady_setup,
-        world::{Outcome, Setup, heavy::Heavy},
+        world::{Outcome, Setup, heavy::Heavy, period},
     },
 };
 
@@ -176,5 +176,49 @@ fn with_heavy(mut setup: Setup) -> Setup {
 fn invariants_hold_with_heavy_blocks_random_faults_and_a_byzantine_validator() {
     for seed in seeds(SEEDS) {
         run_or_panic(with_heavy(with_speeds(random_setup(seed, 4, 1))));
+    }
+}
+
+#[test]
+fn full_blocks_keep_the_block_period_and_are_decided_in_the_first_round() {
+    for seed in seeds(4) {
+        for n in [1, 2, 4] {
+            let outcome = run_or_panic(period::full_blocks(seed, n));
+            // The first block starts after one period, and the faults are lifted after eight.
+            assert_eq!(outcome.tally["blocks in a period"], 7, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_silent_leader_costs_one_block_period_and_one_that_exits_costs_none() {
+    for seed in seeds(4) {
+        for setup in [
+            period::silent_proposers(seed, 1),
+            period::silent_proposers(seed, 2),
+            period::exited_leader(seed),
+        ] {
+            let outcome = run_or_panic(setup);
+            assert!(outcome.late_rounds > 0, "seed {seed}");
+            assert!(outcome.tally["blocks in a period"] >= 5, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn invariants_hold_with_block_periods_slow_validators_random_faults_and_a_byzantine_validator() {
+    for seed in seeds(SEEDS / 3) {
+        let setup = with_speeds(random_setup(seed, 4, 1));
+        run_or_panic(period::with_random_period(setup));
+    }
+}
+
+#[test]
+fn only_one_block_of_the_proposers_parts_is_executed_at_each_height() {
+    for seed in seeds(SEEDS) {
+        match previews::run(seed) {
+            Ok(useful_previews) => assert!(useful_previews > 0, "seed {seed}"),
+            Err(rule) => panic!("{rule} broken\nreplay with AXOLOTL_SIM_SEED={seed}"),
+        }
     }
 }

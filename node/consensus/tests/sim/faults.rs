@@ -152,6 +152,7 @@ pub(crate) struct Plan {
     pub(crate) block_cost: Micros,
     pub(crate) transaction_cost: Micros,
     pub(crate) heavy: super::world::heavy::Heavy,
+    pub(crate) period: super::world::period::Period,
     /// What messages cost; `None` where they take no time.
     pub(crate) costs: Option<super::world::costs::Costs>,
     /// Whether a registry needs the lease of a cluster to act: see `World::keep_lease`.
@@ -180,6 +181,7 @@ impl Plan {
             block_cost: 0,
             transaction_cost: 0,
             heavy: Default::default(),
+            period: Default::default(),
             costs: None,
             leased: false,
             replicated: false,
@@ -269,6 +271,7 @@ impl Plan {
             block_cost: 0,
             transaction_cost: 0,
             heavy: Default::default(),
+            period: Default::default(),
             costs: None,
             leased: false,
             replicated: false,

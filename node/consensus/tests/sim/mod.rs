@@ -30,6 +30,7 @@ pub(crate) mod net;
 pub(crate) mod node;
 pub(crate) mod outages;
 pub(crate) mod owners;
+pub(crate) mod previews;
 pub(crate) mod registry;
 pub(crate) mod schedules;
 pub(crate) mod survivors;

@@ -103,7 +103,8 @@ const MAX_INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
 const INTRODUCTION_QUEUE_CAPACITY: usize = 4;
 /// Limit on the worker's outputs that wait for the runner. It exceeds what the jobs in progress can
 /// produce, so that runner and worker never block on each other's full queue.
-const WORKER_OUTPUT_QUEUE_CAPACITY: usize = 4 * JOB_QUEUE_CAPACITY;
+const WORKER_OUTPUT_QUEUE_CAPACITY: usize =
+    4 * JOB_QUEUE_CAPACITY + axolotl_consensus::MAX_PREVIEW_PARTS;
 
 /// Time limit for answering a directive about a recovery. After it, the registry sends the
 /// directive again.
@@ -737,6 +738,7 @@ fn next_height_start(chain: &Chain) -> HeightStart {
     let is_fee_fixed = params.clamp_base_fee(u64::MAX) == params.base_fee_floor;
     let limits = axolotl_consensus::ConsensusParams {
         min_block_interval_ms: params.min_block_interval_ms,
+        block_period: params.block_period(),
         empty_block_interval_ms: params.empty_block_interval_ms,
         max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
         gas_limit_if_fee_is_fixed: is_fee_fixed.then_some(params.gas_limit),

@@ -1,124 +1,159 @@
-//! Previews, which let validators execute a block while the leader is still computing its roots.
+//! The messages of previews, and when the leader sends them.
 //!
-//! A *preview* is a block with all its transactions, but without roots. A *key* is an entry of a
+//! A *preview* is a block without its roots, which lets validators execute the block while the
+//! leader is still building it. A block that is slow to execute is sent in *parts*. One that is
+//! slow only in its roots is sent whole, once it has all its transactions. A *key* is an entry of a
 //! trie that the block changes, so the number of keys determines how long the roots take.
 //!
 //! A preview is not a consensus message. It is unsigned and never relayed, and only fills the
-//! worker's cache of executed blocks. A vote still needs a signed proposal with the same bytes. See
-//! docs/decisions/0040-large-states.md.
+//! worker's cache of executed blocks. A vote still needs a signed proposal with the same bytes.
+//! [`PreviewScheduler`](axolotl_consensus::PreviewScheduler) decides which parts are executed.
 
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use alloy_rlp::Header;
-use axolotl_common::{Height, PublicKey};
-use axolotl_ledger::{Block, peek_header};
+use axolotl_common::Height;
+use axolotl_consensus::{MAX_PREVIEW_PARTS, PREVIEW_FRAME_BYTES, PreviewPart};
+use axolotl_ledger::{Block, block::MAX_FRAME_BYTES, peek_header};
 use bytes::Bytes;
 
-use super::worker::{JobControl, WorkerJob};
+/// The first byte of a whole preview, which the encoded block follows.
+const TAG_WHOLE: u8 = 15;
+/// The first byte of a part. Its index, a flag for the last part, and the encoded block follow.
+/// Release 0.6 ignores this tag as a message of a newer release; it bans a peer for one above 15.
+const TAG_PART: u8 = 11;
+const _: () = assert!(MAX_PREVIEW_PARTS <= 1 << u8::BITS && MAX_FRAME_BYTES <= PREVIEW_FRAME_BYTES);
 
-/// The first byte of a preview's message, which the encoded block follows. Earlier releases ignore
-/// this tag, as a message of a newer one.
-const TAG: u8 = 15;
-/// No preview is sent for a block with fewer keys. The roots for this many keys take a millisecond
-/// or more.
+/// No whole preview is sent for a block with fewer keys. The roots for this many keys take a
+/// millisecond or more.
 const MIN_KEYS: usize = 256;
 /// Limit on the bytes that are sent per key, to all peers together. At 1 Gbit/s, sending this many
 /// bytes takes less time than one key adds to the roots.
 const MAX_BYTES_PER_KEY: usize = 512;
+/// Limit on the bytes of parts per millisecond of execution, to all peers together: 100 Mbit/s.
+/// Transactions that execute faster than that, such as transfers, are not worth sending twice.
+const MAX_BYTES_PER_MS: u128 = 12_500;
+/// Shortest execution time of a part. The validators finish about one part after the leader, but
+/// each part costs a message.
+const MIN_PART_TIME: Duration = Duration::from_millis(2);
+/// In a long build, a part lasts for the time so far divided by this. A build of two seconds then
+/// stays below [`MAX_PREVIEW_PARTS`], and the validators lag by 4 %.
+const PART_TIME_DIVISOR: u32 = 24;
 
-/// Encodes the message for a preview, if sending it to `peer_count` peers saves time.
-pub(super) fn encode_if_worthwhile(
-    preview: &Block,
-    key_count: usize,
+/// Turns the progress of one build into the messages of its preview.
+#[derive(Debug, Default)]
+pub(super) struct PreviewWriter {
     peer_count: usize,
-) -> Option<Vec<u8>> {
-    let transaction_bytes: usize = preview.raw_transactions().map(<[u8]>::len).sum();
-    let saves_time = peer_count > 0
-        && key_count >= MIN_KEYS
-        && transaction_bytes * peer_count <= key_count * MAX_BYTES_PER_KEY;
-    saves_time.then(|| [&[TAG][..], &preview.encode()].concat())
+    sent_parts: usize,
+    sent_transactions: usize,
+    sent_bytes: usize,
+    /// Bytes of the transactions that are in no part yet.
+    unsent_bytes: usize,
+    /// How long the build had run when the last part was sent.
+    last_part_at: Duration,
 }
 
-/// Returns the encoded block in a message, or `None` if the message is not a preview.
-pub(super) fn block_of(message: &[u8]) -> Option<&[u8]> {
-    message.strip_prefix(&[TAG])
+impl PreviewWriter {
+    /// Creates a writer for this many receivers. With none, it writes nothing.
+    pub(super) fn new(peer_count: usize) -> Self {
+        Self {
+            peer_count,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the next part if it is due. Call this after each transaction that `draft` has
+    /// gained, with the time since the start of the build.
+    pub(super) fn on_included(&mut self, draft: &Block, elapsed: Duration) -> Option<Vec<u8>> {
+        self.unsent_bytes += draft.transactions.last()?.raw().len();
+
+        let part_time = MIN_PART_TIME.max(elapsed / PART_TIME_DIVISOR);
+        let is_due = elapsed >= self.last_part_at + part_time;
+        let leaves_room_for_last = self.sent_parts + 1 < MAX_PREVIEW_PARTS;
+        // Parts carry no epoch record, which may have a megabyte.
+        let may_split = self.peer_count > 0 && draft.requests.is_empty();
+        if !(is_due && leaves_room_for_last && may_split && self.is_affordable(elapsed)) {
+            return None;
+        }
+
+        self.last_part_at = elapsed;
+        Some(self.write_part(draft, false))
+    }
+
+    /// Returns the last part, or the whole preview if no part was sent. Returns `None` if sending
+    /// it would take longer than it saves.
+    pub(super) fn on_closed(
+        &mut self,
+        draft: &Block,
+        key_count: usize,
+        elapsed: Duration,
+    ) -> Option<Vec<u8>> {
+        let is_faster_than_roots =
+            self.unsent_bytes * self.peer_count <= key_count * MAX_BYTES_PER_KEY;
+
+        if self.sent_parts > 0 {
+            let saves_time = is_faster_than_roots || self.is_affordable(elapsed);
+            return saves_time.then(|| self.write_part(draft, true));
+        }
+
+        let saves_time = self.peer_count > 0 && key_count >= MIN_KEYS && is_faster_than_roots;
+        saves_time.then(|| [&[TAG_WHOLE][..], &draft.encode()].concat())
+    }
+
+    /// Returns whether all parts, with one more, stay within [`MAX_BYTES_PER_MS`].
+    fn is_affordable(&self, elapsed: Duration) -> bool {
+        let bytes_per_peer = self.sent_bytes + self.unsent_bytes + PREVIEW_FRAME_BYTES;
+        (bytes_per_peer * self.peer_count) as u128 <= elapsed.as_millis() * MAX_BYTES_PER_MS
+    }
+
+    fn write_part(&mut self, draft: &Block, is_last: bool) -> Vec<u8> {
+        let transactions = draft.transactions[self.sent_transactions..].to_vec();
+        let part = Block::new(draft.header.clone(), transactions, Vec::new());
+        let message = encode_part(self.sent_parts as u8, is_last, &part);
+
+        self.sent_parts += 1;
+        self.sent_transactions = draft.transactions.len();
+        self.sent_bytes += message.len();
+        self.unsent_bytes = 0;
+        message
+    }
 }
 
-/// Returns what follows the header in an encoded block. A preview and its finished block differ
-/// only in the header.
-fn body_of(mut block: &[u8]) -> Option<&[u8]> {
-    // A block is an RLP list whose first item, the block's header, is a list too.
+pub(super) fn encode_part(index: u8, is_last: bool, part: &Block) -> Vec<u8> {
+    [&[TAG_PART, index, is_last.into()][..], &part.encode()].concat()
+}
+
+/// Returns whether a message is a preview or a part of one, without reading it.
+pub(super) fn is_preview(message: &[u8]) -> bool {
+    matches!(message.first(), Some(&(TAG_WHOLE | TAG_PART)))
+}
+
+/// Decodes a message. A whole preview is its own first and last part.
+pub(super) fn decode(message: &[u8]) -> Option<PreviewPart> {
+    let (index, is_last, block) = match message {
+        [TAG_WHOLE, block @ ..] => (0, true, block),
+        [TAG_PART, index, is_last @ (0 | 1), block @ ..] => (*index, *is_last == 1, block),
+        _ => return None,
+    };
+
+    let height = Height(peek_header(block).ok()?.number);
+    let block = Bytes::copy_from_slice(block);
+    Some(PreviewPart {
+        height,
+        index: index.into(),
+        is_last,
+        transactions: block.slice_ref(transactions_of(&block)?),
+        block,
+    })
+}
+
+/// Returns the bytes of an encoded block that encode its transactions.
+pub(super) fn transactions_of(mut block: &[u8]) -> Option<&[u8]> {
+    // A block is an RLP list of three lists: the header, the transactions and the requests.
     let mut items = Header::decode_bytes(&mut block, true).ok()?;
     let _block_header = Header::decode_bytes(&mut items, true).ok()?;
-    Some(items)
-}
-
-/// Decides which previews are executed, and when their execution is cancelled.
-#[derive(Debug, Default)]
-pub(super) struct BlockPreviewScheduler {
-    /// The highest height for which a preview was admitted or a proposal was checked. A further
-    /// preview for that height would only delay the commit.
-    highest_height_executed: Height,
-    /// The last admitted preview and the control of its execution, unless it was cancelled.
-    running_preview: Option<(Bytes, Arc<JobControl>)>,
-}
-
-impl BlockPreviewScheduler {
-    /// Admits at most one preview per height, and only from the leader. Returns the preview's
-    /// height, its encoded block, and the control for its execution.
-    pub(super) fn admit(
-        &mut self,
-        (from, preview): (PublicKey, &[u8]),
-        (leader, current_height): (PublicKey, Height),
-    ) -> Option<(Height, Bytes, Arc<JobControl>)> {
-        if from != leader {
-            return None;
-        }
-
-        // Also accept a block for the next height: the leader may have committed the current block
-        // before this node has.
-        let height = Height(peek_header(preview).ok()?.number);
-        let is_current_or_next = (current_height..=current_height.next()).contains(&height);
-        if height <= self.highest_height_executed || !is_current_or_next {
-            return None;
-        }
-
-        self.cancel();
-        let bytes = Bytes::copy_from_slice(preview);
-        let control = Arc::<JobControl>::default();
-        self.highest_height_executed = height;
-        self.running_preview = Some((bytes.clone(), Arc::clone(&control)));
-        Some((height, bytes, control))
-    }
-
-    /// Cancels the running preview, unless `job` checks or commits a block with the same body. Any
-    /// other job would wait behind the preview without using its result.
-    pub(super) fn yield_to(&mut self, job: &WorkerJob) {
-        let job_body = match job {
-            WorkerJob::Preview { .. } => return,
-            WorkerJob::Check { height, bytes, .. } => {
-                self.highest_height_executed = self.highest_height_executed.max(*height);
-                body_of(bytes)
-            }
-            WorkerJob::Commit { bytes, .. } => body_of(bytes),
-            _ => None,
-        };
-
-        let preview_body = self
-            .running_preview
-            .as_ref()
-            .and_then(|(bytes, _)| body_of(bytes));
-        if preview_body != job_body {
-            self.cancel();
-        }
-    }
-
-    fn cancel(&mut self) {
-        if let Some((_, control)) = self.running_preview.take() {
-            control.cancel();
-        }
-    }
+    Header::decode_bytes(&mut items, true).ok()
 }

@@ -28,8 +28,8 @@ use axolotl_common::{
 };
 use axolotl_consensus::{
     BlockSummary, ConsensusConfig, DeferredRelays, Effect, Input, LeaderTerms, LogEntry, Message,
-    MessageAdmission, PendingFrontierProofs, RelayLimiter, SignedHeartbeat, StartupAction,
-    TimerKind, Validator,
+    MessageAdmission, PendingFrontierProofs, PreviewScheduler, RelayLimiter, SignedHeartbeat,
+    StartupAction, TimerKind, Validator,
     agent::{AgentConfig, AgentEvent, ReplyTicket, UnfitToVoteReason},
     message::Payload,
     order_as_one_turn,
@@ -52,11 +52,10 @@ use super::{
     disk::persist_amnesia,
     elapsed_since,
     heavy::{HeavyTransactionNotice, HeavyTransactionNotices},
-    next_height_start,
-    previews::{self, BlockPreviewScheduler},
+    next_height_start, previews,
     promises::PromiseStore,
     timers::Timers,
-    worker::{BlockCheckTimeLimit, JobControl, WorkerJob, WorkerOutput},
+    worker::{BlockCheckTimeLimit, JOB_QUEUE_CAPACITY, JobControl, WorkerJob, WorkerOutput},
 };
 
 /// A delay long enough to stand for "no timer is set".
@@ -99,7 +98,9 @@ pub(super) struct EngineRunner {
     /// The control that cancels this node's own build of the leader's heavy block.
     heavy_build_control: Option<Arc<JobControl>>,
     heavy_transaction_notices: HeavyTransactionNotices,
-    block_previews: BlockPreviewScheduler,
+    preview_scheduler: PreviewScheduler,
+    /// The control that cancels all jobs of the running preview.
+    preview_control: Option<Arc<JobControl>>,
     /// When consensus last got the round-trip times to peers.
     peer_rtts_given_to_consensus_at: Option<Instant>,
     /// Why this volume must not vote in any epoch.
@@ -216,7 +217,8 @@ impl EngineRunner {
             requested_block_check: None,
             heavy_build_control: None,
             heavy_transaction_notices: HeavyTransactionNotices::default(),
-            block_previews: BlockPreviewScheduler::default(),
+            preview_scheduler: PreviewScheduler::default(),
+            preview_control: None,
             peer_rtts_given_to_consensus_at: None,
             volume_unfit_reason: parts.previous_run.volume_unfit_reason,
             data_dir: parts.data_dir,
@@ -675,6 +677,7 @@ impl EngineRunner {
 
         self.publish_new_height();
         self.finish_handover_if_done();
+        self.submit_preview_parts().await?;
         self.follow_heavy_block().await
     }
 
@@ -950,10 +953,10 @@ impl EngineRunner {
         // A preview (the leader's block, sent ahead of its proposal) and a notice about slow
         // transactions are never relayed. Either can make the worker execute a block, so first
         // perform the effects collected in `turn`: they may commit that block's parent.
-        if let Some(preview) = previews::block_of(bytes) {
+        if previews::is_preview(bytes) {
             self.network.ignore(token);
             self.end_turn(turn).await?;
-            return self.on_preview(from, preview).await;
+            return self.on_preview(from, bytes).await;
         }
         if let Some(notice) = HeavyTransactionNotice::decode(bytes) {
             self.network.ignore(token);
@@ -971,36 +974,46 @@ impl EngineRunner {
         Ok(())
     }
 
-    /// Has the worker execute a preview, if it is admitted as the current leader's.
-    async fn on_preview(&mut self, from: PublicKey, preview: &[u8]) -> Result<(), EngineError> {
-        let driver = self.validator.driver();
-        let Some(leader) = driver.proposer_of(driver.round().unwrap_or_default()) else {
+    /// Has the worker execute a part of a preview, if it is admitted as the current leader's.
+    async fn on_preview(&mut self, from: PublicKey, message: &[u8]) -> Result<(), EngineError> {
+        let limits = self.validator.driver().preview_limits();
+        if let Some((limits, part)) = limits.zip(previews::decode(message)) {
+            self.preview_scheduler.receive(&limits, from, part);
+        }
+        self.submit_preview_parts().await
+    }
+
+    /// Gives the worker the admitted parts of the current height that it does not have yet.
+    async fn submit_preview_parts(&mut self) -> Result<(), EngineError> {
+        let Some(limits) = self.validator.driver().preview_limits() else {
             return Ok(());
         };
-        let Some((height, bytes, control)) = self
-            .block_previews
-            .admit((from, preview), (leader, self.height()))
+        let now = elapsed_since(self.started_at);
+        let is_queue_short = self.worker_jobs.capacity() > JOB_QUEUE_CAPACITY / 2;
+        let Some(job) = self
+            .preview_scheduler
+            .next_job(now, &limits, is_queue_short)
         else {
             return Ok(());
         };
 
-        // Limit the early execution of the leader's block to the length of round 0, the same time
-        // that the execution of its proposal would get.
-        let timing = &self.chain.spec().genesis.axolotl().timing;
-        let round_duration = Duration::from_millis(
-            timing.propose_timeout_ms + timing.prevote_timeout_ms + timing.precommit_timeout_ms,
-        );
-        let limit = BlockCheckTimeLimit {
-            control,
-            deadline: Some(Instant::now() + round_duration),
-        };
+        // If sync has moved the chain on, the preview of an earlier height may still be running.
+        if job.parts.first().is_some_and(|part| part.index == 0) {
+            self.cancel_preview();
+        }
 
-        self.submit_job(WorkerJob::Preview {
-            height,
-            bytes,
-            limit,
-        })
-        .await
+        let limit = BlockCheckTimeLimit {
+            control: Arc::clone(self.preview_control.get_or_insert_default()),
+            deadline: Some(self.started_at + job.deadline),
+        };
+        let parts = job.parts;
+        self.submit_job(WorkerJob::Preview { parts, limit }).await
+    }
+
+    fn cancel_preview(&mut self) {
+        if let Some(control) = self.preview_control.take() {
+            control.cancel();
+        }
     }
 
     fn on_heartbeat(&mut self, from: PublicKey, signed: SignedHeartbeat, token: MessageToken) {

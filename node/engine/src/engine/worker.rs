@@ -13,6 +13,7 @@
 mod heavy;
 mod import;
 mod limits;
+mod preview;
 mod root_cost;
 
 use std::{
@@ -29,12 +30,12 @@ use axolotl_common::{
     recovery::{Ballot, RecordRejection},
 };
 use axolotl_consensus::{
-    ExecutionVerdict,
+    ExecutionVerdict, PreviewPart,
     timestamps::{self, CLOCK_AHEAD_MAX_S},
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Role, StateError, TimeLimit,
-    Tx, Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
+    BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Role, StateError, TimeLimit, Tx,
+    Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
 };
 use axolotl_metrics::spans::BlockTimes;
 use axolotl_network::SyncBlock;
@@ -46,16 +47,17 @@ pub(super) use self::limits::{BlockCheckTimeLimit, JobControl};
 use self::{
     heavy::HeavyBlockBuilder,
     limits::{BudgetedTxSource, BuildTimeLimits},
+    preview::PreviewExecutor,
     root_cost::StateRootTimePerKey,
 };
 use super::{
     ChainConflict, EngineError, EngineMetrics, ExecutionRefusal, heavy::HeavyBlockAnnouncement,
-    previews,
+    previews::PreviewWriter,
 };
 use crate::sync::ApplyError;
 
-/// Limit on the queued jobs. The runner waits for room if the queue is full, but it never has more
-/// than a handful of jobs in progress.
+/// Limit on the queued jobs. The runner waits for room if the queue is full, but previews take at
+/// most half of it, and there are never more than a handful of other jobs.
 pub(super) const JOB_QUEUE_CAPACITY: usize = 64;
 /// Limit on the cached executions of one height. Honest rounds need only one or two.
 const MAX_CACHED_EXECUTIONS: usize = 8;
@@ -79,13 +81,12 @@ pub(super) enum WorkerJob {
         /// Lets the runner cancel the build.
         control: Arc<JobControl>,
     },
-    /// Execute the leader's preview, so that the check of its proposal finds the result cached.
+    /// Execute the next parts of the leader's preview, so that the check of its proposal finds the
+    /// result cached.
     Preview {
-        /// Height of the block.
-        height: Height,
-        /// The encoded block, without roots.
-        bytes: Bytes,
-        /// Time limit of the execution.
+        /// Consecutive parts.
+        parts: Vec<PreviewPart>,
+        /// Time limit of the whole preview.
         limit: BlockCheckTimeLimit,
     },
     /// Build the same heavy block as the leader, so that the check of its proposal finds the result
@@ -181,8 +182,8 @@ impl WorkerJob {
 
 /// A message from the worker to the runner.
 pub(super) enum WorkerOutput {
-    /// The block that is being built has all its transactions. This is its encoded preview, for the
-    /// runner to send to the other validators.
+    /// A message of the preview of the block that is being built, for the runner to send to the
+    /// other validators.
     Preview(Vec<u8>),
     /// The worker has started to build a heavy block, which the runner must announce.
     HeavyBlockStarted(HeavyBlockAnnouncement),
@@ -237,6 +238,7 @@ pub(super) struct BlockWorker {
     /// What the cached blocks were executed on.
     cached_parent_and_epoch: Option<ParentAndEpoch>,
     heavy_block_builder: HeavyBlockBuilder,
+    preview_executor: PreviewExecutor,
     /// Whether this process has committed a block that it saw votes decide.
     has_committed_block_by_votes: bool,
     /// The [`roles_hash`] with which the txpool's senders were last checked.
@@ -275,6 +277,7 @@ impl BlockWorker {
             execution_cache: BTreeMap::new(),
             cached_parent_and_epoch: None,
             heavy_block_builder: HeavyBlockBuilder::default(),
+            preview_executor: PreviewExecutor::default(),
             has_committed_block_by_votes: false,
             last_checked_account_roles_hash: None,
             state_root_time_per_key: StateRootTimePerKey::default(),
@@ -311,6 +314,11 @@ impl BlockWorker {
 
     /// Runs one job. Every error is fatal.
     fn run_job(&mut self, job: WorkerJob) -> Result<(), EngineError> {
+        // Any other job may change the tip or the epoch, on which an unfinished preview depends.
+        if !matches!(job, WorkerJob::Preview { .. }) {
+            self.preview_executor.abandon();
+        }
+
         match job {
             WorkerJob::Build {
                 height,
@@ -331,11 +339,9 @@ impl BlockWorker {
                 block,
                 control,
             } => self.build_announced_heavy_block(builder, block, &control),
-            WorkerJob::Preview {
-                height,
-                bytes,
-                limit,
-            } => self.preview(height, &bytes, &limit),
+            WorkerJob::Preview { parts, limit } => {
+                parts.iter().try_for_each(|part| self.preview(part, &limit))
+            }
             WorkerJob::Check {
                 height,
                 round,
@@ -458,22 +464,23 @@ impl BlockWorker {
         control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let limit = BuildTimeLimits::new(control, budget, self.state_root_time_per_key);
-        let max_budget =
-            axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
+        let timing = &self.chain.spec().genesis.axolotl().timing;
+        let block_period = self.chain.params_above(&self.chain.tip()).block_period();
+        let max_budget = axolotl_consensus::max_build_budget(timing, block_period);
         let candidates = self.txpool.best(base_fee_above(&self.chain));
 
         let peer_count = self.chain.tip().validators.len() - 1;
-        let send_preview = |preview: &Block, key_count| {
-            if may_send_preview
-                && let Some(message) =
-                    previews::encode_if_worthwhile(preview, key_count, peer_count)
-            {
-                self.send_output(WorkerOutput::Preview(message));
-            }
-        };
+        let preview_writer = PreviewWriter::new(if may_send_preview { peer_count } else { 0 });
+        let send_preview = |message| self.send_output(WorkerOutput::Preview(message));
 
-        let mut source =
-            BudgetedTxSource::new(candidates, &limit, budget, max_budget, &send_preview);
+        let mut source = BudgetedTxSource::new(
+            candidates,
+            &limit,
+            budget,
+            max_budget,
+            preview_writer,
+            &send_preview,
+        );
         let built = self.chain.build(attributes, &mut source, &limit)?;
 
         // Remember for later builds which transactions ran out of time, and how long the trie roots
@@ -518,52 +525,44 @@ impl BlockWorker {
         let outcome =
             self.heavy_block_builder
                 .build((&self.chain, &self.txpool), attributes, tx, control);
-        self.cache_early_execution(block.height, outcome, started_at)
-    }
-
-    /// Executes the leader's preview, and caches the block for the check of the proposal.
-    fn preview(
-        &mut self,
-        height: Height,
-        bytes: &[u8],
-        limit: &BlockCheckTimeLimit,
-    ) -> Result<(), EngineError> {
-        if self.next_height() != height || limit.control.is_cancelled() {
-            return Ok(());
-        }
-        self.drop_stale_executions();
-
-        let started_at = Instant::now();
-        let Ok(preview) = self.txpool.decode_block(bytes) else {
-            return Ok(());
-        };
-        // Validate the timestamp here, because `check` skips that step for a block that it finds in
-        // the cache.
-        if preview.header.timestamp > self.latest_accepted_timestamp() {
-            return Ok(());
-        }
-
-        let outcome = self.chain.complete(preview, limit);
-        self.cache_early_execution(height, outcome, started_at)
-    }
-
-    /// Caches a block that was executed before its proposal arrived. An invalid block is only
-    /// logged: if it is proposed, the check will report it.
-    fn cache_early_execution(
-        &mut self,
-        height: Height,
-        outcome: Result<ExecutedBlock, ExecutionError>,
-        started_at: Instant,
-    ) -> Result<(), EngineError> {
         match outcome {
             Ok(executed) => {
                 self.metrics.record_execution(started_at.elapsed());
                 self.cache_execution(executed, started_at, false);
+                Ok(())
             }
-            Err(ExecutionError::State(error)) => return Err(error.into()),
-            Err(error) => tracing::debug!(%height, %error, "an announced block was not executed"),
+            Err(error) => ignore_early_failure(block.height, error),
         }
-        Ok(())
+    }
+
+    /// Executes a part of the leader's preview. After the last one, caches the block for the check
+    /// of the proposal.
+    fn preview(
+        &mut self,
+        part: &PreviewPart,
+        limit: &BlockCheckTimeLimit,
+    ) -> Result<(), EngineError> {
+        if self.next_height() != part.height {
+            return Ok(());
+        }
+        self.drop_stale_executions();
+
+        let latest_timestamp = self.latest_accepted_timestamp();
+        let outcome = self.preview_executor.execute(
+            (&self.chain, &self.txpool),
+            part,
+            latest_timestamp,
+            limit,
+        );
+        match outcome {
+            Ok(Some(preview)) => {
+                self.metrics.record_execution(preview.execution_time);
+                self.cache_execution(preview.block, preview.started_at, false);
+                Ok(())
+            }
+            Ok(None) => Ok(()),
+            Err(error) => ignore_early_failure(part.height, error),
+        }
     }
 
     /// Executes a proposed block unless it is cached, and sends the verdict to the runner. Sends
@@ -874,6 +873,16 @@ impl BlockWorker {
         }
         Ok(())
     }
+}
+
+/// Handles the error of a block that was executed before its proposal arrived. Only a failing store
+/// is fatal. If an invalid block is proposed, the check will report it.
+fn ignore_early_failure(height: Height, error: ExecutionError) -> Result<(), EngineError> {
+    if let ExecutionError::State(error) = error {
+        return Err(error.into());
+    }
+    tracing::debug!(%height, %error, "an announced block was not executed");
+    Ok(())
 }
 
 /// Returns the base fee of the block above the head, in wei.

@@ -45,6 +45,25 @@ pub(super) struct BlockState<'a> {
     loaded: LoadedCode,
 }
 
+/// What a [`BlockState`] has read and changed, without its borrow of the base.
+pub(super) struct DetachedBlockState {
+    accounts: AddressMap<CachedAccount>,
+    code: B256Map<Bytecode>,
+    loaded: LoadedCode,
+}
+
+impl DetachedBlockState {
+    /// Continues on `base`, which must be the same state as before.
+    pub(super) fn attach(self, base: &dyn FlatState) -> BlockState<'_> {
+        BlockState {
+            base,
+            accounts: self.accounts,
+            code: self.code,
+            loaded: self.loaded,
+        }
+    }
+}
+
 /// Code that was read from the base, and analysed.
 #[derive(Default)]
 struct LoadedCode {
@@ -85,6 +104,14 @@ impl<'a> BlockState<'a> {
             accounts: AddressMap::default(),
             code: B256Map::default(),
             loaded: LoadedCode::default(),
+        }
+    }
+
+    pub(super) fn detach(self) -> DetachedBlockState {
+        DetachedBlockState {
+            accounts: self.accounts,
+            code: self.code,
+            loaded: self.loaded,
         }
     }
 

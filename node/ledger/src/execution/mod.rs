@@ -35,7 +35,8 @@ use crate::{
 
 pub use account_rules::{MAX_RULE_GAS, RuleCheck, check_account_rules};
 pub use blocks::{
-    build_block, complete_block, execute_block,
+    build_block, execute_block,
+    partial::PartialBlock,
     reexecute::{Reexecuted, reexecute_block},
 };
 pub use calls::{call, create_access_list, estimate_gas};
@@ -81,7 +82,11 @@ pub trait TxSource {
         self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
     }
 
-    /// The block takes no more transactions, and its roots are computed next. [`complete_block`] turns `draft` into the same block.
+    /// The transaction just handed out is now the last one of `draft`, the block so far.
+    fn included(&mut self, _draft: &Block) {}
+
+    /// The block takes no more transactions, and its roots are computed next. A [`PartialBlock`]
+    /// turns `draft` into the same block.
     fn closed(&mut self, _draft: &Block) {}
 }
 

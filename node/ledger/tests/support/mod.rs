@@ -24,8 +24,8 @@ use axolotl_common::{
 };
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, Cores, DueRecord, ExecutedBlock, ExecutionError, Governance,
-    MemoryState, SkipReason, StateDiff, Transaction, TransactionError, Tx, TxSource, Unlimited,
-    build_block, execute_block,
+    MemoryState, SkipReason, StateDiff, TimeLimit, Transaction, TransactionError, Tx, TxSource,
+    Unlimited, build_block, execute_block,
 };
 use serde_json::{Value, json};
 
@@ -139,6 +139,19 @@ impl TestChain {
         attributes: BlockAttributes,
         source: &mut dyn TxSource,
     ) -> Result<ExecutedBlock, ExecutionError> {
+        self.try_build(attributes, source, &Unlimited)
+    }
+
+    pub fn build_within(&self, source: &mut dyn TxSource, limit: &dyn TimeLimit) -> ExecutedBlock {
+        self.try_build(self.attributes(), source, limit).unwrap()
+    }
+
+    fn try_build(
+        &self,
+        attributes: BlockAttributes,
+        source: &mut dyn TxSource,
+        limit: &dyn TimeLimit,
+    ) -> Result<ExecutedBlock, ExecutionError> {
         build_block(
             &self.spec,
             &self.head,
@@ -147,7 +160,7 @@ impl TestChain {
             self.governance(),
             attributes,
             source,
-            &Unlimited,
+            limit,
             Cores::ONE,
         )
     }

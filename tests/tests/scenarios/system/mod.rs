@@ -5,6 +5,7 @@ mod ansible;
 mod ansible_plan;
 mod authority_rotation;
 mod backups;
+mod block_period;
 mod browser;
 mod cannot_heal;
 mod check_upgrade;

@@ -68,7 +68,7 @@ impl World {
     ) -> Result<(), Violation> {
         let plan = &self.setup.plan;
         let speed = plan.speeds.get(node).copied().unwrap_or(1);
-        if round == Round(0) && budget < max_build_budget(&plan.pacing.timing) {
+        if round == Round(0) && budget < max_build_budget(&plan.pacing.timing, plan.period.length) {
             *self.tally.entry("reduced budget".into()).or_default() += 1;
         }
         let budget = Micros::try_from(budget.as_micros()).unwrap();

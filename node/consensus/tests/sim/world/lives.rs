@@ -45,7 +45,7 @@ impl World {
 
     /// Starts consensus, or regains the next lost block.
     fn regain(&mut self, node: usize, disk: StartupDiskState) -> Result<(), Violation> {
-        let start = self.nodes[node].disk.chain.start();
+        let start = self.height_start(node);
         let certified = self.nodes[node]
             .running
             .as_ref()
@@ -174,7 +174,7 @@ impl World {
         if let Some(disk) = running.and_then(|running| running.unreplayed.take()) {
             return self.regain(node, disk);
         }
-        let start = self.nodes[node].disk.chain.start();
+        let start = self.height_start(node);
         self.begins(node, &start)?;
         let running = self.nodes[node].running.as_ref();
         if running.is_some_and(|running| running.validator.newest_pending_record().is_some()) {
@@ -231,6 +231,7 @@ impl World {
             Invariants::submitted(&self.submitted, &stored)?;
             self.check_seats(&stored)?;
             self.check_params(&stored)?;
+            self.check_period(node, &stored)?;
         }
         if let FinalityProof::Certificate(certificate) = &proof
             && certificate.round.0 > 0

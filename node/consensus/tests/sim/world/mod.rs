@@ -33,6 +33,7 @@ mod offers;
 mod outages;
 pub(crate) mod owners;
 mod params;
+pub(crate) mod period;
 mod phases;
 mod reads;
 mod registries;
@@ -401,6 +402,8 @@ pub(crate) struct World {
     /// Blocks that were ever proposed.
     proposed: BTreeMap<Hash, Block>,
     late: BTreeSet<Height>,
+    /// When the observed node of a run with a block period stored its last block.
+    last_block_in_period_at: Option<Micros>,
     /// When the first block was stored after the faults were lifted.
     first_block: Option<Micros>,
     misbehaviours: usize,
@@ -474,6 +477,7 @@ impl World {
             digest: EffectDigest::from_environment(),
             proposed: BTreeMap::new(),
             late: BTreeSet::new(),
+            last_block_in_period_at: None,
             first_block: None,
             misbehaviours: 0,
             unfit: BTreeSet::new(),

@@ -1,80 +1,91 @@
 use alloy_consensus::Header;
-use axolotl_common::{Hash, Round};
+use alloy_primitives::Address;
 use axolotl_consensus::Message;
 
 use super::*;
-use crate::engine::worker::BlockCheckTimeLimit;
+use crate::test_chain::Call;
 
-const LEADER: PublicKey = PublicKey([1; 32]);
-
-/// A block whose body is one request, which begins with this byte.
-fn block(number: u64, gas_used: u64, body: u8) -> Block {
+/// Builds a block of `count` transactions that each take `cost`, and returns it with the messages
+/// of its preview.
+fn build(count: u32, cost: Duration, key_count: usize, peers: usize) -> (Block, Vec<Vec<u8>>) {
     let header = Header {
-        number,
-        gas_used,
+        number: 5,
         ..Header::default()
     };
-    Block::new(
-        header,
-        Vec::new(),
-        vec![[vec![body], vec![0; 2_000]].concat().into()],
-    )
-}
+    let transactions = [0, 1, 2].map(|nonce| Call::transfer(0, nonce, Address::ZERO, 1).sign());
+    let mut draft = Block::new(header, Vec::new(), Vec::new());
+    let mut writer = PreviewWriter::new(peers);
+    let mut messages = Vec::new();
 
-#[test]
-fn a_block_is_sent_ahead_of_its_proposal_only_if_it_changes_much_state_and_old_nodes_ignore_it() {
-    let preview = block(1, 0, 7);
-    assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS - 1, 3), None);
-    assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS, 0), None);
-    let message = encode_if_worthwhile(&preview, MIN_KEYS, 3).unwrap();
-    assert_eq!(block_of(&message), Some(&preview.encode()[..]));
-    assert!(Message::is_of_newer_release(&message));
-}
-
-#[test]
-fn a_block_sent_ahead_of_its_proposal_is_accepted_only_from_the_leader_and_once_per_height() {
-    let mut previews = BlockPreviewScheduler::default();
-    for (from, number, is_admitted) in [
-        (PublicKey([2; 32]), 5, false),
-        (LEADER, 4, false),
-        (LEADER, 7, false),
-        (LEADER, 5, true),
-        (LEADER, 5, false),
-        (LEADER, 6, true),
-        (LEADER, 5, false),
-    ] {
-        let admitted = previews.admit((from, &block(number, 0, 7).encode()), (LEADER, Height(5)));
-        assert_eq!(admitted.is_some(), is_admitted, "{from}, {number}");
+    for (number, tx) in (1..=count).zip(transactions.iter().cycle()) {
+        draft.transactions.push(tx.clone());
+        messages.extend(writer.on_included(&draft, cost * number));
     }
-    assert!(
-        previews
-            .admit((LEADER, b"junk"), (LEADER, Height(7)))
-            .is_none()
-    );
+    messages.extend(writer.on_closed(&draft, key_count, cost * count));
+    (draft, messages)
 }
 
 #[test]
-fn early_execution_of_a_block_is_cancelled_if_the_proposal_differs_and_skipped_if_it_came_first() {
-    let check = |body| WorkerJob::Check {
-        height: Height(5),
-        round: Round(0),
-        block: Hash([0; 32]),
-        bytes: block(5, 21_000, body).encode().into(),
-        limit: BlockCheckTimeLimit {
-            control: Arc::default(),
-            deadline: None,
-        },
-    };
-    let mut previews = BlockPreviewScheduler::default();
-    let admitted = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
-    let (_, _, control) = admitted.unwrap();
-    previews.yield_to(&check(7));
-    assert!(!control.is_cancelled());
-    previews.yield_to(&check(8));
-    assert!(control.is_cancelled());
+fn a_block_of_transfers_is_sent_whole_and_only_if_it_changes_much_state() {
+    let transfer = Duration::from_micros(4);
+    assert!(build(200, transfer, MIN_KEYS - 1, 3).1.is_empty());
+    assert!(build(900, transfer, 2_000, 0).1.is_empty());
 
-    let mut previews = BlockPreviewScheduler::default();
-    previews.yield_to(&check(7));
-    let late = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
-    assert!(late.is_none());
+    let (draft, messages) = build(900, transfer, 2_000, 3);
+    assert_eq!(messages, [[&[TAG_WHOLE][..], &draft.encode()].concat()]);
+    let part = decode(&messages[0]).unwrap();
+    assert_eq!((part.height, part.index), (Height(5), 0));
+    assert!(part.is_last && part.block == draft.encode());
+}
+
+#[test]
+fn a_slow_block_is_sent_in_parts_that_add_up_to_it_and_that_old_nodes_ignore() {
+    let cost = Duration::from_millis(1);
+    assert!(build(100, cost, 2_000, 0).1.is_empty());
+
+    // The last build is longer than any budget with the default timeouts.
+    for (count, expected_parts) in [
+        (2, 2..=2),
+        (30, 16..=16),
+        (2_000, 90..=120),
+        (9_000, 128..=128),
+    ] {
+        let (draft, messages) = build(count, cost, 3, 3);
+        assert!(
+            expected_parts.contains(&messages.len()),
+            "{}",
+            messages.len()
+        );
+
+        let mut transactions = Vec::new();
+        for (index, message) in messages.iter().enumerate() {
+            assert!(is_preview(message) && Message::is_of_newer_release(message));
+            assert_ne!(message[0], TAG_WHOLE);
+
+            let part = decode(message).unwrap();
+            assert_eq!(part.index, index);
+            assert_eq!(part.is_last, index + 1 == messages.len());
+            transactions.extend(part.transactions);
+        }
+        assert_eq!(Some(&transactions[..]), transactions_of(&draft.encode()));
+    }
+}
+
+#[test]
+fn parts_to_many_validators_stay_within_the_limit_on_bandwidth() {
+    let (_, messages) = build(150, Duration::from_millis(1), 3, 50);
+    let bytes: usize = messages.iter().map(Vec::len).sum();
+    assert!(messages.len() > 1);
+    assert!(50 * bytes as u128 <= 150 * MAX_BYTES_PER_MS, "{bytes}");
+}
+
+#[test]
+fn a_truncated_part_or_an_unknown_flag_does_not_decode() {
+    let (_, messages) = build(2, Duration::from_millis(1), 3, 1);
+    let mut message = messages[0].clone();
+    for length in 0..message.len() {
+        assert_eq!(decode(&message[..length]), None);
+    }
+    message[2] = 2;
+    assert_eq!(decode(&message), None);
 }

@@ -15,7 +15,7 @@ use super::EngineRunner;
 use crate::engine::{
     EngineError, PeerStatusData, VoteArrival,
     disk::persist_amnesia,
-    elapsed_since,
+    elapsed_since, previews,
     status_facts::encode_vote,
     worker::{BlockCheckTimeLimit, WorkerJob},
 };
@@ -23,7 +23,21 @@ use crate::engine::{
 impl EngineRunner {
     /// Queues a job for the worker, and cancels any preview that would needlessly delay the job.
     pub(super) async fn submit_job(&mut self, job: WorkerJob) -> Result<(), EngineError> {
-        self.block_previews.yield_to(&job);
+        let may_preview_continue = match &job {
+            WorkerJob::Preview { .. } => true,
+            WorkerJob::Check { height, bytes, .. } => {
+                let transactions = previews::transactions_of(bytes).unwrap_or_default();
+                self.preview_scheduler.yield_to_check(*height, transactions)
+            }
+            _ => {
+                self.preview_scheduler.yield_to_other_job();
+                false
+            }
+        };
+        if !may_preview_continue {
+            self.cancel_preview();
+        }
+
         self.worker_jobs
             .send(job)
             .await

@@ -1,6 +1,7 @@
 //! Directives about a recovery, on a node with its directory, log, chain and network.
 
 mod bench;
+mod previews;
 mod work;
 
 use axolotl_common::{

@@ -22,6 +22,7 @@ use axolotl_ledger::{Block, SkipReason, TimeLimit, TransactionError, Tx, TxSourc
 use axolotl_txpool::BestTransactions;
 
 use super::root_cost::StateRootTimePerKey;
+use crate::engine::previews::PreviewWriter;
 
 /// The budget divided by this number is a full slice. A transaction that does not finish in its
 /// slice then leaves as much time again for the others.
@@ -172,9 +173,10 @@ impl TimeLimit for BuildTimeLimits<'_> {
 pub(super) struct BudgetedTxSource<'a> {
     candidates: BestTransactions,
     time_limits: &'a BuildTimeLimits<'a>,
-    /// Called when the block has all its transactions, with the preview and the number of trie keys
-    /// that the block changes.
-    on_block_closed: &'a dyn Fn(&Block, usize),
+    build_started_at: Instant,
+    preview_writer: PreviewWriter,
+    /// Sends a message of the block's preview to the other validators.
+    send_preview: &'a dyn Fn(Vec<u8>),
     block_time_budget: Duration,
     /// Whether the budget is large enough for fair attempts. See [`FAIR_BUDGET_DIVISOR`].
     is_budget_enough_to_judge_heavy: bool,
@@ -195,13 +197,16 @@ impl<'a> BudgetedTxSource<'a> {
         limit: &'a BuildTimeLimits<'a>,
         budget: Duration,
         max_budget: Duration,
-        on_block_closed: &'a dyn Fn(&Block, usize),
+        preview_writer: PreviewWriter,
+        send_preview: &'a dyn Fn(Vec<u8>),
     ) -> Self {
         let now = Instant::now();
         Self {
             candidates,
             time_limits: limit,
-            on_block_closed,
+            build_started_at: now,
+            preview_writer,
+            send_preview,
             block_time_budget: budget,
             is_budget_enough_to_judge_heavy: budget >= max_budget / FAIR_BUDGET_DIVISOR,
             transaction_started_at: now,
@@ -258,12 +263,24 @@ impl TxSource for BudgetedTxSource<'_> {
         self.candidates.discard(tx, error);
     }
 
-    fn closed(&mut self, preview: &Block) {
+    fn included(&mut self, draft: &Block) {
+        let ended_at = self.time_limits.last_transaction_ended_at.get();
+        let elapsed = ended_at.saturating_duration_since(self.build_started_at);
+        if let Some(part) = self.preview_writer.on_included(draft, elapsed) {
+            (self.send_preview)(part);
+        }
+    }
+
+    fn closed(&mut self, draft: &Block) {
         // Estimate the work of computing the block's roots, in trie keys: the changed accounts and
         // storage slots, plus one key per transaction for the transaction and receipt tries.
         let key_count =
-            self.time_limits.changed_state_keys.get() as usize + preview.transactions.len();
-        (self.on_block_closed)(preview, key_count);
+            self.time_limits.changed_state_keys.get() as usize + draft.transactions.len();
+
+        let elapsed = self.build_started_at.elapsed();
+        if let Some(message) = self.preview_writer.on_closed(draft, key_count, elapsed) {
+            (self.send_preview)(message);
+        }
     }
 
     fn interrupted(&mut self, tx: &Tx) {

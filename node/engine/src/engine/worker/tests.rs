@@ -4,11 +4,12 @@ use axolotl_common::{
     certificate::vote_sign_bytes,
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
 };
-use axolotl_ledger::ChainSpec;
+use axolotl_ledger::{Block, ChainSpec};
 use axolotl_txpool::TxPoolLimits;
 use std::time::Instant;
 
 use super::*;
+use crate::engine::previews;
 
 /// A chain of one validator, and a second one in another directory that has `blocks` blocks.
 struct World {
@@ -333,13 +334,13 @@ impl World {
     fn preview(&mut self, index: usize) {
         let mut header = peek_header(&self.blocks[index].block).unwrap();
         header.state_root = B256::ZERO;
-        let height = Height(header.number);
         let limit = BlockCheckTimeLimit {
             control: Arc::default(),
             deadline: Some(Instant::now() + Duration::from_secs(60)),
         };
-        let bytes = Block::new(header, Vec::new(), Vec::new()).encode();
-        self.worker.preview(height, &bytes, &limit).unwrap();
+        let message = previews::encode_part(0, true, &Block::new(header, Vec::new(), Vec::new()));
+        let part = previews::decode(&message).unwrap();
+        self.worker.preview(&part, &limit).unwrap();
     }
 }
 

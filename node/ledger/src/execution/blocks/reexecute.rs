@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Key, Run, compare};
+use super::{
+    compare,
+    run::{Key, Run},
+};
 use crate::{
     block::Block,
     execution::{
@@ -51,12 +54,14 @@ pub fn reexecute_block(
             EvmRejection::Interrupted => ExecutionError::Interrupted,
         })?;
     }
+
+    let run = run.suspend().pay_miner(state, header.beneficiary)?;
     let mut expected = header.clone();
     expected.gas_used = run.gas_used;
     compare(header, &expected)?;
-    run.pay(header.beneficiary)?;
-    let database = &run.evm.ctx.journaled_state.database;
-    let (mut diff, mut created) = (database.diff(), database.created());
+
+    let mut diff = run.state.diff();
+    let mut created = run.state.created();
     for write in writes {
         created.extend(write.keys());
         write.apply(state, &mut diff)?;

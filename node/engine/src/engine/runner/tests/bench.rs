@@ -127,6 +127,22 @@ impl Bench {
         Self::build(None, Some(GenesisDocument::from_value(genesis).unwrap())).await
     }
 
+    /// A node that follows the test chain with this one validator. The timeouts are so long that no
+    /// execution ends early on a busy machine.
+    pub(super) async fn following(validator: u8) -> Self {
+        let (spec, _) = crate::test_chain::spec_of(1, &[validator]);
+        let mut genesis = spec.genesis.value().clone();
+        genesis["axolotl"]["timing"]["proposeMs"] = 60_000.into();
+        genesis["axolotl"]["timing"]["maxTimeoutMs"] = 60_000.into();
+        Self::build(None, Some(GenesisDocument::from_value(genesis).unwrap())).await
+    }
+
+    /// Returns the worker's next output, without passing it to the runner.
+    pub(super) async fn next_worker_output(&mut self) -> WorkerOutput {
+        let output = timeout(DEADLINE, self.answers.recv()).await;
+        output.unwrap().unwrap()
+    }
+
     async fn build(named: Option<VolumeId>, document: Option<GenesisDocument>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path()).unwrap();
