@@ -24,6 +24,7 @@ BENCH = ["bench", "--json", "--rpc"]
 SENDER = "0xa0ee7a142d267c1f36714e4a8f75612f20a79720"
 TRANSFER = {"to": SENDER, "gas": hex(21_000)}
 RECEIPT_POLL_S = 0.005
+NODE1_HTTP_PORT = 8080
 
 
 @dataclass(frozen=True)
@@ -75,10 +76,10 @@ class Chain:
         return done.stdout
 
     def start(self, *arguments: object, settings: dict[str, str] | None = None, origin: int = 0,
-              edit: Callable[[Any], None] | None = None) -> None:
-        """Continues the chain in the home, or else starts one from the program's default template."""
+              edit: Callable[[Any], None] | None = None, template: Any = None) -> None:
+        """Continues the chain in the home, or else starts one from `template` or the program's default one."""
         if not self.home.exists():
-            template = json.loads(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
+            template = template or json.loads(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
             if origin:
                 template |= {"number": hex(origin), "parentHash": "0x" + "01" * 32}
             if edit:

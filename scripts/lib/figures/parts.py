@@ -19,6 +19,7 @@ from statistics import mean, median
 from typing import Any
 
 from .chain import (
+    NODE1_HTTP_PORT,
     TRANSFER,
     Chain,
     cpu_seconds,
@@ -47,7 +48,7 @@ from .client import (
 )
 from .delay import peer_round_trip
 from .followers import followers
-from .gas import gas, slots
+from .gas import gas, period, slots
 from .large_state import account, start_large
 from .migration import migration
 from .old_chains import adopt_filled, backfill, restore
@@ -71,7 +72,6 @@ TEMPORARY = ("consensus", "state/account_history", "state/storage_history", "sta
 AFTER_START_S = 5
 # A recovery counts only validators that have been connected for this long.
 HOLD_DOWN_S = 10
-NODE1_HTTP_PORT = 8080
 ROUND_TRIP_S = 0.1
 SATURATED = "Saturated, transfers a second"
 # Creates a contract that passes its call data to the P-256 precompile until its gas is nearly used up:
@@ -515,6 +515,14 @@ def overload(chain: Chain) -> Figures:
     yield "Calls retried on another node", metric(GATEWAY[1], "gateway_repeated_calls_total")
 
 
+def batches(chain: Chain) -> Figures:
+    """32 clients that send batches of 50, with 2,000 transfers in flight"""
+    chain.start()
+    report = chain.bench(max(1, 10 * chain.scale), "--in-flight", 2000, "--batch", 50, "--connections", 32, may_lose=True)
+    yield "In batches, transfers a second", report["finalised_per_s"]
+    yield "In batches, refused, %", 100 * sum(dict(report["refusals"]).values()) / report["offered"]
+
+
 def distant_recipe(template: Any) -> None:
     """Applies the manual's settings for distant validators."""
     template["gasLimit"] = hex(63_000_000)
@@ -632,6 +640,6 @@ PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
     for part in (sequential, pacing, reads, transfers, rest, failover, disk, growth, origin, finality, contracts, validators, recovery,
                  hang, state, replacement, resync, backfill, grown, overload, distant, backup, restore, upgrade, migration,
-                 replay, followers, gas, slots)
+                 replay, followers, gas, slots, period, batches)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]
