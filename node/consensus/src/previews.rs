@@ -76,13 +76,15 @@ impl Preview {
     /// Returns whether `part` continues the preview, and keeps it within the limits of a block.
     fn admits(&self, part: &PreviewPart, max_block_bytes: usize) -> bool {
         let is_next = part.index == self.parts.len() && !self.is_complete();
+        if !is_next && !mutant!(PreviewPartsInAnyOrder) {
+            return false;
+        }
 
         let part_count = self.parts.len() + 1;
         let earlier_bytes: usize = self.parts.iter().map(|part| part.block.len()).sum();
         let max_bytes = max_block_bytes + part_count * PREVIEW_FRAME_BYTES;
         let fits = part_count <= MAX_PREVIEW_PARTS && earlier_bytes + part.block.len() <= max_bytes;
-
-        (is_next || mutant!(PreviewPartsInAnyOrder)) && (fits || mutant!(PreviewWithoutEnd))
+        fits || mutant!(PreviewWithoutEnd)
     }
 
     /// Returns whether the worker has every part, and together they have exactly these bytes.

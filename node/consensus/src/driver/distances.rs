@@ -74,10 +74,8 @@ impl Driver {
     /// Only the leader gets more time. If later proposers did too, several silent validators would
     /// cost a period each, and look like a halt.
     fn period_timeout(&self, kind: TimerKind, round: Round) -> Duration {
-        let is_extended = kind == TimerKind::Propose
-            && (round == Round(0) || mutant!(PeriodTimeoutInLaterRounds))
-            && !mutant!(PeriodTimeoutIgnored);
-        if is_extended {
+        let is_leaders_round = round == Round(0) || mutant!(PeriodTimeoutInLaterRounds);
+        if kind == TimerKind::Propose && is_leaders_round && !mutant!(PeriodTimeoutIgnored) {
             self.config.timing.period_timeout(self.block_period())
         } else {
             Duration::ZERO
