@@ -510,6 +510,9 @@ impl GenesisAuthorities {
         offered: &[Approval],
     ) -> Vec<Approval> {
         let record = &signed.record;
+
+        // Nodes approve the record itself. People (owners and holders of offline keys) approve its
+        // motion instead, if it carries one.
         let nodes_decision = ApprovableDecision::Record {
             hash: record.hash(chain),
         };

@@ -91,7 +91,7 @@ pub enum GenesisFieldFault {
         /// Highest value allowed.
         max: u64,
     },
-    /// Releases before this one do not know the field, and the genesis allows them.
+    /// The field needs the given release, but the genesis lets older releases run the chain.
     #[error("needs \"oldestRelease\": \"{0}\" beside it")]
     NeedsRelease(OldestRelease),
     /// There are too few or too many validators.
@@ -210,8 +210,8 @@ impl ConsensusTiming {
     /// Returns the time to which a [block period](crate::ChainParams::block_period) extends the
     /// propose timeout of round 0; zero without a period.
     ///
-    /// A round without a proposal also waits for its precommit timeout. Subtracting that makes a
-    /// silent leader cost at most one period.
+    /// A round without a proposal also waits for its precommit timeout. That timeout is subtracted
+    /// from the period, so that a silent leader delays the chain by at most one period.
     pub fn period_timeout(&self, block_period: Option<Duration>) -> Duration {
         block_period
             .unwrap_or_default()

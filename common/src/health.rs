@@ -1,6 +1,6 @@
-//! Conditions: how each one is reported, and those that a node can judge by itself.
+//! Health conditions: how each one is reported, and which ones a node can detect by itself.
 //!
-//! The registry's core adds its own conditions to those of [`node`], which makes one catalogue.
+//! The conditions of [`node`] and those of the registry's core together form one catalogue.
 
 pub mod node;
 pub mod policy;
@@ -10,7 +10,7 @@ pub use self::unready::{NoGenesis, Unready};
 
 /// Name of the metric in which the registry and the nodes export their conditions.
 pub const CONDITIONS_METRIC: &str = "axolotl_registry_conditions";
-/// The labels of that metric.
+/// The labels of [`CONDITIONS_METRIC`].
 pub const CONDITION_LABELS: [&str; 4] = ["code", "severity", "alert", "delay"];
 
 /// The space on a disk that holds a node's data.
@@ -23,7 +23,8 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Returns whether less than a twentieth is left, which needs an operator whatever the trend is.
+    /// Returns whether less than 5 % of the disk is free. An operator must then act, however slowly
+    /// the disk is filling.
     pub fn is_nearly_full(self) -> bool {
         self.free_bytes < self.total_bytes / 20
     }

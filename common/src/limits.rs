@@ -139,7 +139,8 @@ pub struct SlowBlocksWarning {
     pub needed_max_timeout_ms: u64,
     /// The chain's minimum block interval, milliseconds. With one, the gas limit caps throughput.
     pub min_block_interval_ms: u64,
-    /// The largest gas limit once the oldest release is 0.7, if that step would lengthen round 0.
+    /// The largest gas limit after raising the oldest release to 0.7, if the block period that this
+    /// enables would lengthen round 0.
     pub max_gas_limit_with_period: Option<u64>,
 }
 
@@ -185,8 +186,8 @@ impl fmt::Display for SlowBlocksWarning {
     }
 }
 
-/// The end of a warning about the gas limit, which names the step that gives a chain its block
-/// period, and the largest gas limit from then on. It is empty if that step would change nothing.
+/// The last part of a warning about the gas limit: the advice to enable the block period by raising
+/// the oldest release. Holds the largest gas limit with that period, or `None` to print no advice.
 pub(crate) struct PeriodAdvice(pub(crate) Option<u64>);
 
 impl fmt::Display for PeriodAdvice {
@@ -216,8 +217,8 @@ pub fn check_execution_time(
         return Ok(());
     }
 
-    // The step is worth naming if it lets the leader build for longer, even if the largest gas
-    // limit stays the same.
+    // Advise raising the oldest release to 0.7 if the resulting block period lets the leader build
+    // for longer, even if the largest gas limit stays the same.
     let upgraded = ChainParams {
         oldest_release: Some(OldestRelease::V0_7),
         ..*params
@@ -478,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn the_warning_follows_the_block_period_and_until_then_names_the_step_that_starts_it() {
+    fn the_slow_blocks_warning_uses_the_block_period_or_advises_enabling_it() {
         let warning = |min_block_interval_ms, oldest_release| {
             let params = ChainParams {
                 gas_limit: 700_000_000,

@@ -230,8 +230,8 @@ impl EpochRecord {
         }
     }
 
-    /// Returns the hash by which owners and holders of offline keys approve the record: that of its
-    /// motion, or else its own. Nodes always approve the record's own hash.
+    /// Returns the hash by which owners and holders of offline keys approve the record: the hash of
+    /// its motion if it carries one, or else the record's hash. Nodes always approve the latter.
     pub fn approval_hash(&self, chain: &ChainRef) -> Hash {
         match self.motion() {
             Some(motion) => motion.hash(chain, self),

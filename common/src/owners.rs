@@ -305,8 +305,10 @@ impl Ownership {
                 .iter()
                 .any(|approval| approval.key == owner.key)
         };
-        let approving_owners = self.owners.iter().filter(has_approved);
-        let approving_seats: usize = approving_owners
+        let approving_seats: usize = self
+            .owners
+            .iter()
+            .filter(has_approved)
             .map(|owner| self.seats_of(&owner.name))
             .sum();
         approving_seats >= self.supermajority()

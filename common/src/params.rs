@@ -180,8 +180,8 @@ impl ChainParams {
         self.oldest_release.max(for_short_signatures)
     }
 
-    /// Returns the *block period*: the minimum block interval, if building counts towards it and
-    /// the time budgets follow it.
+    /// Returns the *block period*, if the chain has one: a minimum block interval that includes the
+    /// time for building the block, and with which the time budgets grow.
     ///
     /// Validators of release 0.6 would give up on a leader that builds for so long. A chain that
     /// they may still run therefore has no period, and only pauses for the interval.

@@ -9,9 +9,9 @@ use std::{
 };
 
 /// Mode of directories that only the node's user may enter.
-const PRIVATE_DIR: u32 = 0o700;
+const PRIVATE_DIR_MODE: u32 = 0o700;
 /// Mode of files that only the node's user may read.
-const PRIVATE_FILE: u32 = 0o600;
+const PRIVATE_FILE_MODE: u32 = 0o600;
 
 /// A file operation that failed.
 #[derive(Debug, thiserror::Error)]
@@ -21,11 +21,11 @@ pub struct FileError {
     pub action: &'static str,
     /// The file.
     pub path: PathBuf,
-    /// Error of the system.
+    /// The underlying I/O error.
     pub source: io::Error,
 }
 
-/// Returns advice for the operator about an error of the system.
+/// Returns advice for the operator about an I/O error, or an empty string if there is none.
 pub fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::StorageFull => " (the disk is full: free some space and start again)",
@@ -38,7 +38,7 @@ pub fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// Adds action and path to an error of the system.
+/// Turns an I/O error into a [`FileError`].
 pub trait At<T> {
     /// Adds the operation and the file to an error.
     fn at(self, action: &'static str, path: &Path) -> Result<T, FileError>;
@@ -57,29 +57,36 @@ impl<T> At<T> for io::Result<T> {
 /// Makes the entries of a directory durable.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn sync_dir(dir: &Path) -> Result<(), FileError> {
     File::open(dir)
         .and_then(|file| file.sync_all())
         .at("sync directory", dir)
 }
 
-/// Creates a directory (and those above it) for the node's user alone, if it is not there, and makes
-/// its entry durable.
+/// Creates a directory and its missing parents with access for the node's user only, and makes its
+/// entry durable. Does nothing if the directory exists.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn create_private_dir(dir: &Path) -> Result<(), FileError> {
     if dir.is_dir() {
         return Ok(());
     }
+
     DirBuilder::new()
         .recursive(true)
-        .mode(PRIVATE_DIR)
+        .mode(PRIVATE_DIR_MODE)
         .create(dir)
         .at("create directory", dir)?;
-    match dir.parent() {
+    sync_parent_dir(dir)
+}
+
+/// Syncs the directory that contains `path`.
+fn sync_parent_dir(path: &Path) -> Result<(), FileError> {
+    match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
+        // A bare name has an empty parent, which cannot be opened.
         _ => sync_dir(Path::new(".")),
     }
 }
@@ -88,15 +95,16 @@ pub fn create_private_dir(dir: &Path) -> Result<(), FileError> {
 /// sync, rename, sync of the directory.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     replace(path, &mut |file| file.write_all(bytes).at("write", path))
 }
 
-/// Replaces a file by the text of another one in plain UTF-8, as [`write_atomic`] does. Neither is held in memory.
+/// Replaces the file at `path` with the text of the file `from`, converted to plain UTF-8. The
+/// replacement is atomic, as in [`write_atomic`], and neither file is held in memory.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn copy_text(from: &Path, path: &Path) -> Result<(), FileError> {
     let mut source = axolotl_userfile::decoded(File::open(from).at("open", from)?);
     replace(path, &mut |file| {
@@ -104,41 +112,40 @@ pub fn copy_text(from: &Path, path: &Path) -> Result<(), FileError> {
     })
 }
 
-/// Replaces a file by what `write` writes.
+/// Atomically replaces a file with what `write` writes.
 fn replace(
     path: &Path,
     write: &mut dyn FnMut(&mut File) -> Result<(), FileError>,
 ) -> Result<(), FileError> {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".tmp");
-    let temporary = path.with_file_name(name);
+    let mut temporary_name = path.file_name().unwrap_or_default().to_owned();
+    temporary_name.push(".tmp");
+    let temporary = path.with_file_name(temporary_name);
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
-        .mode(PRIVATE_FILE)
+        .mode(PRIVATE_FILE_MODE)
         .open(&temporary)
         .at("create", &temporary)?;
+
     if let Ok(old) = fs::metadata(path) {
-        // An administrator who changes a key must not take it from the service that reads it. Only root can give files
-        // away; for others the file is theirs, as before.
+        // Keep the file's owner, so that a service can still read a key that an administrator has
+        // replaced. Only root can change the owner. Other users ignore the error and own the file.
         let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
     }
+
     write(&mut file)?;
     file.sync_all().at("sync", &temporary)?;
     drop(file);
+
     fs::rename(&temporary, path).at("rename to", path)?;
-    // A bare name has an empty parent, which cannot be opened.
-    match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => sync_dir(dir),
-        _ => sync_dir(Path::new(".")),
-    }
+    sync_parent_dir(path)
 }
 
 /// Returns the bytes of a file, or `None` when there is none. Refuses files above `max_bytes`.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn read_if_there(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, FileError> {
     match fs::metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -152,10 +159,10 @@ pub fn read_if_there(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Fil
     fs::read(path).map(Some).at("read", path)
 }
 
-/// Removes a file, if it is there, and makes that durable.
+/// Removes a file, and makes the removal durable. Returns whether the file existed.
 ///
 /// # Errors
-/// When the system refuses; the error names the file.
+/// When a file operation fails. The error names the file.
 pub fn remove_if_there(path: &Path) -> Result<bool, FileError> {
     match fs::remove_file(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),

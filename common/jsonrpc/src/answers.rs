@@ -1,12 +1,15 @@
-//! Answers in memory: one budget of bytes for all of them, from the moment they are made until they
-//! have been written to the socket.
+//! One memory budget for all answers, from the moment they are built until they have been written
+//! to the socket.
 //!
-//! An answer is written into parts of bounded size. Each part holds a permit of the budget for as long
-//! as its bytes exist: while the answer is made, while it waits in a batch, and while the connection
-//! writes it. The permit is released when the last byte of the part is written or the connection ends,
-//! whichever comes first. The first kilobytes of each answer are outside of the budget, so that small
-//! answers are given while clients that read nothing hold all of it; they are bounded by the number
-//! of connections, since a connection has one answer at a time (see [`axolotl_service::http_server`]).
+//! An answer consists of parts of bounded size. Each part holds a permit of the budget for as long
+//! as its bytes exist: while the answer is built, while it waits in a batch, and while the
+//! connection writes it. The permit is released when the part's last byte is written or the
+//! connection ends, whichever comes first.
+//!
+//! The first kilobytes of each answer are exempt from the budget, so that small answers still go
+//! out while clients that read nothing hold the whole budget. The number of connections bounds the
+//! exempt bytes, since a connection has one answer at a time (see
+//! [`axolotl_service::http_server`]).
 
 use std::{
     collections::VecDeque,
@@ -26,44 +29,46 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{deadline::CallDeadline, error::RpcError};
 
-/// Smallest part: most answers fit one.
+/// Size of the smallest part. Most answers fit into one such part.
 const MIN_PART_BYTES: usize = 1 << 10;
-/// Largest part. Parts are released one by one while an answer is written, and nothing is copied when
-/// an answer grows; larger ones would only make both coarser.
+/// Size of the largest part. An answer grows part by part without copying, and is released part by
+/// part while it is written. Larger parts would only make both steps coarser.
 const MAX_PART_BYTES: usize = 64 << 10;
-/// Bytes that the result of one call may take outside of the budget: enough for receipts, blocks
-/// without transactions, balances. A thousand connections hold 16 MiB.
-const FREE_RESULT_BYTES: usize = 16 << 10;
-/// The same for the answer to a request: a result as above, an `id` and the envelope; or an error.
-const FREE_REPLY_BYTES: usize = FREE_RESULT_BYTES + (4 << 10);
-/// A connection whose client read nothing of its answer for this long is closed when another answer
-/// needs the bytes. Within this time a client on a bad line recovers from lost packets.
-const STALLED_MIN: Duration = Duration::from_secs(2);
+/// Bytes of a call's result that are exempt from the budget: enough for receipts, balances and
+/// blocks without transactions. A thousand connections hold 16 MiB.
+const EXEMPT_RESULT_BYTES: usize = 16 << 10;
+/// Bytes of the reply to a whole request that are exempt from the budget: enough for an exempt
+/// result with its `id` and envelope, or for an error.
+const EXEMPT_REPLY_BYTES: usize = EXEMPT_RESULT_BYTES + (4 << 10);
+/// A connection whose client has read nothing of its answer for this long is closed when another
+/// answer needs the bytes. Within this time a client on a bad line recovers from lost packets.
+const MIN_STALL_BEFORE_CLOSE: Duration = Duration::from_secs(2);
 
 /// Bytes that all answers together may take.
 #[derive(Debug)]
 pub struct AnswerBudget {
-    units: Arc<Semaphore>,
+    /// One permit for each byte.
+    byte_permits: Arc<Semaphore>,
     max_bytes: usize,
-    /// Connections, among them those with an unread answer.
+    /// The server's connections. A stalled one is closed when the budget runs out.
     connections: Arc<Connections>,
-    warnings: Mutex<LogThrottle>,
+    warning_throttle: Mutex<LogThrottle>,
 }
 
 impl AnswerBudget {
-    /// A budget of `max_bytes` for the answers on `connections`.
+    /// Creates a budget of `max_bytes` for the answers on `connections`.
     pub fn new(max_bytes: usize, connections: Arc<Connections>) -> Arc<Self> {
         Arc::new(Self {
-            units: Arc::new(Semaphore::new(max_bytes)),
+            byte_permits: Arc::new(Semaphore::new(max_bytes)),
             max_bytes,
             connections,
-            warnings: Mutex::default(),
+            warning_throttle: Mutex::default(),
         })
     }
 
     /// Returns the free bytes.
     pub fn left(&self) -> usize {
-        self.units.available_permits()
+        self.byte_permits.available_permits()
     }
 
     /// Takes bytes out of the budget until the permit is dropped. When too few are left, the
@@ -71,19 +76,20 @@ impl AnswerBudget {
     /// attempt.
     ///
     /// # Errors
-    /// [`RpcError::limit`] when there are not so many left.
+    /// [`RpcError::limit`] when too few bytes are left.
     fn take(&self, bytes: usize) -> Result<OwnedSemaphorePermit, RpcError> {
-        let units = u32::try_from(bytes).unwrap_or(u32::MAX);
-        if let Ok(permit) = Arc::clone(&self.units).try_acquire_many_owned(units) {
+        let permit_count = u32::try_from(bytes).unwrap_or(u32::MAX);
+        if let Ok(permit) = Arc::clone(&self.byte_permits).try_acquire_many_owned(permit_count) {
             return Ok(permit);
         }
-        let ended = self.connections.close_stalled(STALLED_MIN);
-        let mut warnings = self.warnings.lock();
-        warnings.log(|| {
+
+        let has_closed_connection = self.connections.close_stalled(MIN_STALL_BEFORE_CLOSE);
+        let mut throttle = self.warning_throttle.lock();
+        throttle.log(|| {
             let max_bytes = self.max_bytes;
             tracing::warn!(
                 max_bytes,
-                ended,
+                ended = has_closed_connection,
                 "JSON-RPC answers: all bytes for them are in use; large answers are refused until clients have read theirs"
             );
         });
@@ -95,25 +101,27 @@ impl AnswerBudget {
     /// Takes bytes for something that outlives its call, until the result is dropped.
     ///
     /// # Errors
-    /// [`RpcError::limit`] when there are not so many left.
+    /// [`RpcError::limit`] when too few bytes are left.
     pub fn hold(&self, bytes: usize) -> Result<Reserved, RpcError> {
         let permit = Some(self.take(bytes)?);
         Ok(Reserved { _permit: permit })
     }
 
-    /// Takes bytes for what an answer is made from, until the result is dropped. As for answers, the
-    /// first kilobytes are outside of the budget.
+    /// Takes bytes for the data from which an answer is built, until the result is dropped. A
+    /// reservation of a few kilobytes is exempt from the budget, like a small answer.
     ///
     /// # Errors
-    /// [`RpcError::response_too_large`] when the budget never has so many, [`RpcError::limit`] when it
-    /// has not so many left.
+    /// [`RpcError::response_too_large`] when `bytes` exceeds the whole budget, and
+    /// [`RpcError::limit`] when too few bytes are left.
     pub fn reserve(&self, bytes: usize) -> Result<Reserved, RpcError> {
         if bytes > self.max_bytes {
             return Err(RpcError::response_too_large());
         }
-        let permit = match bytes {
-            ..=FREE_RESULT_BYTES => None,
-            _ => Some(self.take(bytes)?),
+
+        let permit = if bytes <= EXEMPT_RESULT_BYTES {
+            None
+        } else {
+            Some(self.take(bytes)?)
         };
         Ok(Reserved { _permit: permit })
     }
@@ -129,7 +137,7 @@ pub struct Reserved {
 struct Part {
     /// Never grows beyond its initial capacity.
     bytes: Vec<u8>,
-    /// `None` for what is outside of the budget.
+    /// `None` if the part is exempt from the budget.
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -139,41 +147,42 @@ impl AsRef<[u8]> for Part {
     }
 }
 
-/// An answer that is being made.
+/// An answer that is being built.
 pub struct AnswerBuffer {
     budget: Arc<AnswerBudget>,
     parts: Vec<Part>,
     len: usize,
     max_bytes: usize,
-    /// Bytes that may still be taken outside of the budget.
-    free: usize,
+    /// Bytes that may still be allocated without a permit.
+    remaining_exempt_bytes: usize,
     deadline: Option<CallDeadline>,
-    /// Why the last write was refused.
-    refused: Option<RpcError>,
+    /// Why the last write was refused. It is kept here because [`io::Write`] returns I/O errors.
+    last_write_error: Option<RpcError>,
 }
 
 impl AnswerBuffer {
     /// Creates a buffer for the result of one call: at most `max_bytes`, complete before
     /// `deadline`.
     pub fn result(budget: &Arc<AnswerBudget>, max_bytes: usize, deadline: CallDeadline) -> Self {
-        Self::new(budget, max_bytes, FREE_RESULT_BYTES, Some(deadline))
+        Self::new(budget, max_bytes, EXEMPT_RESULT_BYTES, Some(deadline))
     }
 
-    /// Creates a buffer for what many clients get. All of it is within the budget, since it is kept for a while.
+    /// Creates a buffer for data that many clients receive. None of it is exempt from the budget,
+    /// because it is kept for a while.
     pub fn shared(budget: &Arc<AnswerBudget>) -> Self {
         Self::new(budget, usize::MAX, 0, None)
     }
 
-    /// Creates a buffer for the answer to a whole request. The caller checks the size of the results
-    /// against the limit.
+    /// Creates a buffer for the answer to a whole request. The caller checks the size of the
+    /// results against the limit.
     pub fn reply(budget: &Arc<AnswerBudget>) -> Self {
-        Self::new(budget, usize::MAX, FREE_REPLY_BYTES, None)
+        Self::new(budget, usize::MAX, EXEMPT_REPLY_BYTES, None)
     }
 
     fn new(
         budget: &Arc<AnswerBudget>,
         max_bytes: usize,
-        free: usize,
+        exempt_bytes: usize,
         deadline: Option<CallDeadline>,
     ) -> Self {
         Self {
@@ -181,18 +190,18 @@ impl AnswerBuffer {
             parts: Vec::new(),
             len: 0,
             max_bytes,
-            free,
+            remaining_exempt_bytes: exempt_bytes,
             deadline,
-            refused: None,
+            last_write_error: None,
         }
     }
 
-    /// Bytes so far.
+    /// Returns the number of bytes written so far.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing was written.
+    /// Returns whether nothing was written.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -200,11 +209,12 @@ impl AnswerBuffer {
     /// Appends bytes of JSON.
     ///
     /// # Errors
-    /// When the answer becomes too large, takes too long, or the budget is in use.
+    /// When the answer becomes too large, takes too long, or the budget is exhausted.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), RpcError> {
         if self.len.saturating_add(bytes.len()) > self.max_bytes {
             return Err(RpcError::response_too_large());
         }
+
         while !bytes.is_empty() {
             let room = match self.parts.last() {
                 Some(part) => part.bytes.capacity() - part.bytes.len(),
@@ -214,12 +224,13 @@ impl AnswerBuffer {
                 self.grow()?;
                 continue;
             }
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
+
+            let (chunk, rest) = bytes.split_at(room.min(bytes.len()));
             if let Some(part) = self.parts.last_mut() {
-                part.bytes.extend_from_slice(now);
+                part.bytes.extend_from_slice(chunk);
             }
-            self.len += now.len();
-            bytes = later;
+            self.len += chunk.len();
+            bytes = rest;
         }
         Ok(())
     }
@@ -227,16 +238,16 @@ impl AnswerBuffer {
     /// Appends a value as JSON.
     ///
     /// # Errors
-    /// As [`Self::push`]; or when the value has no JSON.
+    /// As [`Self::push`]; or when the value cannot be serialized.
     pub fn push_json<T: serde::Serialize + ?Sized>(&mut self, value: &T) -> Result<(), RpcError> {
         serde_json::to_writer(&mut *self, value).map_err(|error| {
-            self.refused
+            self.last_write_error
                 .take()
                 .unwrap_or_else(|| RpcError::internal(error))
         })
     }
 
-    /// Appends another answer: what holds a permit is moved, the rest is copied.
+    /// Appends another answer. Parts that hold a permit are moved, and exempt parts are copied.
     ///
     /// # Errors
     /// As [`Self::push`].
@@ -252,51 +263,57 @@ impl AnswerBuffer {
         Ok(())
     }
 
-    /// Keeps the first `len` bytes, and the part that held the next one: writing one byte in its place cannot fail.
+    /// Shortens the answer to `len` bytes. The part that held the first removed byte is kept, so
+    /// writing one byte in its place cannot fail.
     pub fn truncate(&mut self, len: usize) {
         while let Some(last) = self.parts.last_mut() {
-            let start = self.len - last.bytes.len();
-            if start <= len {
-                last.bytes.truncate(len - start);
+            let part_start = self.len - last.bytes.len();
+            if part_start <= len {
+                last.bytes.truncate(len - part_start);
                 self.len = self.len.min(len);
                 return;
             }
+
             self.parts.pop();
-            self.len = start;
+            self.len = part_start;
         }
     }
 
-    /// The answer in its parts, each of which gives its bytes back to the budget when it is dropped.
+    /// Returns the answer's parts. Each gives its bytes back to the budget when it is dropped.
     pub fn into_parts(self) -> Vec<Bytes> {
         self.parts.into_iter().map(Bytes::from_owner).collect()
     }
 
-    /// The answer as the body of a response.
+    /// Returns the answer as the body of a response.
     pub fn into_body(self) -> AnswerBody {
         AnswerBody {
-            left: self.len as u64,
+            remaining_bytes: self.len as u64,
             parts: self.parts.into(),
         }
     }
 
-    /// The answer as text.
+    /// Returns the answer as text.
     pub fn text(&self) -> String {
-        let parts = self.parts.iter().flat_map(|part| &part.bytes).copied();
-        String::from_utf8(parts.collect()).expect("answers are UTF-8")
+        let bytes = self.parts.iter().flat_map(|part| &part.bytes).copied();
+        String::from_utf8(bytes.collect()).expect("answers are UTF-8")
     }
 
+    /// Adds an empty part, unless the deadline has passed or the budget is exhausted.
     fn grow(&mut self) -> Result<(), RpcError> {
         if let Some(deadline) = &self.deadline {
             deadline.check()?;
         }
+
+        // Each new part doubles the answer's capacity, within the bounds on a part's size.
         let mut size = self.len.clamp(MIN_PART_BYTES, MAX_PART_BYTES);
-        let permit = if self.free >= MIN_PART_BYTES {
-            size = size.min(self.free);
-            self.free -= size;
+        let permit = if self.remaining_exempt_bytes >= MIN_PART_BYTES {
+            size = size.min(self.remaining_exempt_bytes);
+            self.remaining_exempt_bytes -= size;
             None
         } else {
             Some(self.budget.take(size)?)
         };
+
         self.parts.push(Part {
             bytes: Vec::with_capacity(size),
             permit,
@@ -310,7 +327,7 @@ impl io::Write for AnswerBuffer {
         match self.push(bytes) {
             Ok(()) => Ok(bytes.len()),
             Err(error) => {
-                self.refused = Some(error);
+                self.last_write_error = Some(error);
                 Err(io::ErrorKind::Other.into())
             }
         }
@@ -324,7 +341,7 @@ impl io::Write for AnswerBuffer {
 /// An answer that is being sent.
 pub struct AnswerBody {
     parts: VecDeque<Part>,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 impl Body for AnswerBody {
@@ -338,8 +355,10 @@ impl Body for AnswerBody {
         let Some(part) = self.parts.pop_front() else {
             return Poll::Ready(None);
         };
-        self.left -= part.bytes.len() as u64;
-        // The permit goes with the bytes, wherever the connection keeps them.
+        self.remaining_bytes -= part.bytes.len() as u64;
+
+        // The frame owns the part, so the permit is held for as long as the connection keeps the
+        // bytes.
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(part)))))
     }
 
@@ -348,7 +367,7 @@ impl Body for AnswerBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining_bytes)
     }
 }
 
@@ -377,16 +396,18 @@ mod tests {
         let budget = budget(0);
         let mut answer = result(&budget);
         answer
-            .push_json(&"x".repeat(FREE_RESULT_BYTES - 100))
+            .push_json(&"x".repeat(EXEMPT_RESULT_BYTES - 100))
             .unwrap();
         assert_eq!(answer.text().len(), answer.len());
         let mut large = result(&budget);
-        let refused = large.push_json(&"x".repeat(FREE_RESULT_BYTES)).unwrap_err();
+        let refused = large
+            .push_json(&"x".repeat(EXEMPT_RESULT_BYTES))
+            .unwrap_err();
         assert_eq!(refused.code(), -32005, "{refused}");
     }
 
     #[test]
-    fn bytes_come_back_part_by_part() {
+    fn the_budget_is_released_part_by_part() {
         let budget = budget(1 << 20);
         let text = "y".repeat(500 << 10);
         let mut answer = result(&budget);
@@ -396,7 +417,7 @@ mod tests {
         let before = budget.left();
         reply.append(answer).unwrap();
         assert!(
-            budget.left() >= before - FREE_REPLY_BYTES,
+            budget.left() >= before - EXEMPT_REPLY_BYTES,
             "moved, not charged twice"
         );
         reply.push(b"]").unwrap();
@@ -448,7 +469,7 @@ mod tests {
         let most = budget.reserve(4 << 20).unwrap();
         assert_eq!(budget.reserve(1 << 20).err().unwrap().code(), -32005);
         assert_eq!(budget.reserve(5 << 20).err().unwrap().code(), -32003);
-        assert!(budget.reserve(FREE_RESULT_BYTES).is_ok());
+        assert!(budget.reserve(EXEMPT_RESULT_BYTES).is_ok());
         drop(most);
         assert_eq!(budget.left(), 4 << 20);
     }

@@ -13,59 +13,60 @@ use crate::error::RpcError;
 /// When a call must end, and whether its client still waits for it.
 #[derive(Clone, Debug)]
 pub struct CallDeadline {
-    at: Instant,
-    abandoned: Arc<AtomicBool>,
+    expires_at: Instant,
+    is_abandoned: Arc<AtomicBool>,
 }
 
 impl CallDeadline {
-    /// A call that must end at this time.
-    pub fn at(at: Instant) -> Self {
+    /// Creates the deadline of a call that must end at this time.
+    pub fn at(expires_at: Instant) -> Self {
         Self {
-            at,
-            abandoned: Arc::default(),
+            expires_at,
+            is_abandoned: Arc::default(),
         }
     }
 
-    /// The same, but no later than after `most`.
-    pub fn within(&self, most: Duration) -> Self {
+    /// Returns a deadline for the same call that is at most `max_duration` from now.
+    pub fn within(&self, max_duration: Duration) -> Self {
         Self {
-            at: self.at.min(Instant::now() + most),
-            abandoned: Arc::clone(&self.abandoned),
+            expires_at: self.expires_at.min(Instant::now() + max_duration),
+            is_abandoned: Arc::clone(&self.is_abandoned),
         }
     }
 
-    /// When the call must end.
+    /// Returns when the call must end.
     pub fn instant(&self) -> Instant {
-        self.at
+        self.expires_at
     }
 
     /// Returns whether the deadline has passed or the client is gone.
     pub fn is_over(&self) -> bool {
-        self.abandoned.load(Ordering::Relaxed) || Instant::now() >= self.at
+        self.is_abandoned.load(Ordering::Relaxed) || Instant::now() >= self.expires_at
     }
 
-    /// Refuses when [`Self::is_over`].
+    /// Checks that the call may continue.
     ///
     /// # Errors
-    /// [`RpcError::timeout`].
+    /// [`RpcError::timeout`] if [`Self::is_over`].
     pub fn check(&self) -> Result<(), RpcError> {
-        match self.is_over() {
-            true => Err(RpcError::timeout("request timed out".into())),
-            false => Ok(()),
+        if self.is_over() {
+            return Err(RpcError::timeout("request timed out".into()));
         }
+        Ok(())
     }
 
-    /// Ends the call when the guard is dropped: its client is gone or has its answer.
+    /// Returns a guard that ends the call when it is dropped, which is when the client is gone or
+    /// has its answer.
     pub fn abandon_on_drop(&self) -> AbandonGuard {
-        AbandonGuard(Arc::clone(&self.abandoned))
+        AbandonGuard(Arc::clone(&self.is_abandoned))
     }
 
     /// Returns the time left; zero once the client is gone.
     pub fn left(&self) -> Duration {
-        if self.abandoned.load(Ordering::Relaxed) {
+        if self.is_abandoned.load(Ordering::Relaxed) {
             return Duration::ZERO;
         }
-        self.at.saturating_duration_since(Instant::now())
+        self.expires_at.saturating_duration_since(Instant::now())
     }
 }
 

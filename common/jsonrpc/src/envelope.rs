@@ -1,7 +1,7 @@
 //! The JSON-RPC 2.0 envelope: parses bodies without building a tree.
 //!
 //! A body is first scanned for depth and number of entries, which costs no memory; then calls are
-//! cut out as slices of the body, so that what a client sends is held once.
+//! cut out as slices of the body, so that the client's bytes are never copied.
 
 use std::borrow::Cow;
 
@@ -10,12 +10,12 @@ use serde_json::value::RawValue;
 
 use crate::error::RpcError;
 
-/// Deepest nesting of arrays and objects in a body; the deepest honest one, an access list in a
-/// batch, has seven levels.
+/// Limit on the nesting of arrays and objects in a body. The deepest legitimate request, an access
+/// list in a batch, has seven levels.
 pub const MAX_DEPTH: usize = 32;
-/// Longest `id` that is repeated in an answer, bytes of JSON.
+/// Limit on the JSON text of an `id`, which the answer echoes.
 const MAX_ID_BYTES: usize = 1_024;
-/// Longest name of a method that is repeated in an error, bytes.
+/// Limit on the part of a method's name that an error echoes.
 const MAX_METHOD_BYTES: usize = 64;
 
 /// Contents of a body.
@@ -34,17 +34,19 @@ pub fn parse(body: &[u8], max_batch: usize) -> Result<Body<'_>, RpcError> {
             "invalid request: nested deeper than {MAX_DEPTH} levels"
         )));
     }
-    if shape.is_array && shape.separators >= max_batch {
+    if shape.is_array && shape.top_level_commas >= max_batch {
         return Err(RpcError::invalid_request(format!(
             "batch too large: at most {max_batch} calls"
         )));
     }
+
     let parse_error = |e: serde_json::Error| RpcError::unparsable(&e);
     if !shape.is_array {
         return serde_json::from_slice(body)
             .map(Body::Single)
             .map_err(parse_error);
     }
+
     let calls: Vec<&RawValue> = serde_json::from_slice(body).map_err(parse_error)?;
     if calls.is_empty() {
         return Err(RpcError::invalid_request("empty batch".into()));
@@ -60,25 +62,29 @@ struct Shape {
     /// Whether the outermost value is an array.
     is_array: bool,
     /// Commas directly inside the outermost value.
-    separators: usize,
+    top_level_commas: usize,
 }
 
 /// Reads the outline of a text that may or may not be JSON.
 fn scan(body: &[u8]) -> Shape {
     let mut shape = Shape::default();
-    let (mut level, mut in_text, mut escaped) = (0_usize, false, false);
+    let mut level = 0_usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+
     for byte in body {
-        if in_text {
+        if is_in_string {
             match byte {
-                _ if escaped => escaped = false,
-                b'\\' => escaped = true,
-                b'"' => in_text = false,
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = true,
+                b'"' => is_in_string = false,
                 _ => {}
             }
             continue;
         }
+
         match byte {
-            b'"' => in_text = true,
+            b'"' => is_in_string = true,
             b'[' | b'{' => {
                 if level == 0 && shape.depth == 0 {
                     shape.is_array = *byte == b'[';
@@ -87,7 +93,7 @@ fn scan(body: &[u8]) -> Shape {
                 shape.depth = shape.depth.max(level);
             }
             b']' | b'}' => level = level.saturating_sub(1),
-            b',' if level == 1 => shape.separators += 1,
+            b',' if level == 1 => shape.top_level_commas += 1,
             _ => {}
         }
     }
@@ -114,7 +120,7 @@ struct RawCall<'a> {
     params: Option<&'a RawValue>,
 }
 
-/// Reads a member that is present, even if it is `null`.
+/// Deserializes a member as `Some` even if it is `null`, so that `None` means that it is absent.
 pub fn present<'de: 'a, 'a, D: Deserializer<'de>>(d: D) -> Result<Option<&'a RawValue>, D::Error> {
     <&'a RawValue>::deserialize(d).map(Some)
 }
@@ -123,24 +129,31 @@ impl<'a> Call<'a> {
     /// Reads one call.
     pub fn read(raw: &'a RawValue) -> Self {
         let invalid = || RpcError::invalid_request("invalid request".into());
-        let Some(call) = raw
-            .get()
-            .starts_with('{')
-            .then(|| serde_json::from_str::<RawCall<'a>>(raw.get()).ok())
-            .flatten()
-        else {
+
+        // Check for an object first, because serde would also accept a list of the members.
+        let call = if raw.get().starts_with('{') {
+            serde_json::from_str::<RawCall<'a>>(raw.get()).ok()
+        } else {
+            None
+        };
+        let Some(call) = call else {
             return Self {
                 id: Some("null"),
                 content: Err(invalid()),
             };
         };
+
+        // An id is a string, a number or `null`: not an array, an object, `true` or `false`.
         let id = call.id.map(RawValue::get);
-        if id.is_some_and(|id| id.starts_with(['[', '{', 't', 'f']) || id.len() > MAX_ID_BYTES) {
+        let has_invalid_id =
+            id.is_some_and(|id| id.starts_with(['[', '{', 't', 'f']) || id.len() > MAX_ID_BYTES);
+        if has_invalid_id {
             return Self {
                 id: Some("null"),
                 content: Err(invalid()),
             };
         }
+
         let method = call
             .method
             .and_then(|method| serde_json::from_str::<Text<'a>>(method.get()).ok());
@@ -148,12 +161,14 @@ impl<'a> Call<'a> {
             (Some("\"2.0\""), Some(Text(method))) => Ok((method, call.params)),
             _ => Err(invalid()),
         };
+
         // An invalid call is answered even without an id, as the specification requires.
         let id = id.or(content.is_err().then_some("null"));
         Self { id, content }
     }
 }
 
+/// A JSON string that borrows from the body unless it contains escapes.
 #[derive(Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -227,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_are_seen_without_parsing() {
+    fn the_scan_finds_depth_and_batch_size_without_parsing() {
         assert_eq!(scan(b"{\"a\":[1,2,[3]],\"b\":\"[[[[\\\"[\"}").depth, 3);
         let batch = scan(b" [ {\"x\":[1,2,3]}, {}, 3 ]");
         assert_eq!(
@@ -235,7 +250,7 @@ mod tests {
             Shape {
                 depth: 3,
                 is_array: true,
-                separators: 2
+                top_level_commas: 2
             }
         );
         assert!(!scan(b"nothing [").is_array || scan(b"nothing [").depth == 1);

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 pub enum ErrorKind {
     /// The body is not JSON.
     Parse = -32700,
-    /// JSON, but no call.
+    /// The body is JSON, but not a valid call.
     InvalidRequest = -32600,
     /// No such method.
     MethodNotFound = -32601,
@@ -41,13 +41,13 @@ pub enum ErrorKind {
     NotMined = 4,
     /// The EVM failed, in a simulated call.
     Failed = -32015,
-    /// In a simulation, the nonce was used.
+    /// In a simulation, the nonce was already used.
     NonceTooLow = -38010,
     /// In a simulation, nonces before this one are missing.
     NonceTooHigh = -38011,
     /// In a simulation, the fee is below the base fee.
     BaseFeeTooLow = -38012,
-    /// In a simulation, the gas limit does not pay for the call's own bytes.
+    /// In a simulation, the gas limit is below the call's intrinsic gas.
     IntrinsicGas = -38013,
     /// In a simulation, the caller cannot pay.
     InsufficientFunds = -38014,
@@ -59,7 +59,7 @@ pub enum ErrorKind {
     BlockTimestamp = -38021,
     /// In a simulation, the code of a creation is too long.
     InitCodeTooLarge = -38025,
-    /// A request asks for more than one may.
+    /// A request asks for more than a single request may.
     ClientLimit = -38026,
 }
 
@@ -85,14 +85,14 @@ enum ErrorData {
     Output(Bytes),
     /// The stable code of the reason for which a transaction is refused.
     Reason(&'static str),
-    /// The same from another node, whose release may have other codes.
+    /// A reason code relayed from another node, whose release may have other codes.
     Relayed(Box<str>),
-    /// The request, under whose id the log has the cause.
+    /// The id of the request, under which the cause is logged.
     Request(RequestId),
 }
 
 impl RpcError {
-    /// An error without data.
+    /// Creates an error without data.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -101,48 +101,48 @@ impl RpcError {
         }
     }
 
-    /// [`ErrorKind::Parse`].
+    /// Creates an error of the kind [`ErrorKind::Parse`].
     pub fn unparsable(error: &serde_json::Error) -> Self {
         Self::new(ErrorKind::Parse, format!("parse error: {error}"))
     }
 
-    /// [`ErrorKind::InvalidRequest`].
+    /// Creates an error of the kind [`ErrorKind::InvalidRequest`].
     pub fn invalid_request(message: String) -> Self {
         Self::new(ErrorKind::InvalidRequest, message)
     }
 
-    /// [`ErrorKind::MethodNotFound`].
+    /// Creates an error of the kind [`ErrorKind::MethodNotFound`].
     pub fn method_not_found(method: &str) -> Self {
         let message = format!("the method {method} does not exist/is not available");
         Self::new(ErrorKind::MethodNotFound, message)
     }
 
-    /// [`ErrorKind::InvalidParams`].
+    /// Creates an error of the kind [`ErrorKind::InvalidParams`].
     pub fn invalid_params(message: String) -> Self {
         Self::new(ErrorKind::InvalidParams, message)
     }
 
-    /// [`ErrorKind::Server`].
+    /// Creates an error of the kind [`ErrorKind::Server`].
     pub fn server(message: String) -> Self {
         Self::new(ErrorKind::Server, message)
     }
 
-    /// [`ErrorKind::Timeout`].
+    /// Creates an error of the kind [`ErrorKind::Timeout`].
     pub fn timeout(message: String) -> Self {
         Self::new(ErrorKind::Timeout, message)
     }
 
-    /// [`ErrorKind::Limit`].
+    /// Creates an error of the kind [`ErrorKind::Limit`].
     pub fn limit(message: String) -> Self {
         Self::new(ErrorKind::Limit, message)
     }
 
-    /// [`ErrorKind::ResponseTooLarge`].
+    /// Creates an error of the kind [`ErrorKind::ResponseTooLarge`].
     pub fn response_too_large() -> Self {
         Self::new(ErrorKind::ResponseTooLarge, "response too large")
     }
 
-    /// [`ErrorKind::NotMined`].
+    /// Creates an error of the kind [`ErrorKind::NotMined`].
     pub fn not_mined(hash: B256, waited: Duration) -> Self {
         let text = format!(
             "The transaction was added to the transaction pool but wasn't processed in {waited:?}"
@@ -164,30 +164,35 @@ impl RpcError {
         }
     }
 
-    /// The error of another node, for a call that was forwarded there.
+    /// Creates an error from another node's answer to a forwarded call. A code that is not listed
+    /// here becomes [`ErrorKind::Server`].
     pub fn relayed(code: i64, message: String, reason: Option<&str>) -> Self {
         use ErrorKind::{InvalidParams, Limit, MethodNotFound, ResponseTooLarge, Server, Timeout};
-        let kinds = [
+
+        let preserved_kinds = [
             InvalidParams,
             Limit,
             MethodNotFound,
             ResponseTooLarge,
             Timeout,
         ];
-        let kind = kinds.into_iter().find(|kind| *kind as i64 == code);
+        let kind = preserved_kinds
+            .into_iter()
+            .find(|kind| *kind as i64 == code);
+
         Self {
             data: reason.map(|reason| ErrorData::Relayed(reason.into())),
             ..Self::new(kind.unwrap_or(Server), message)
         }
     }
 
-    /// An error of the node itself: the cause is logged, and not sent to the client.
+    /// Creates an internal error. The cause is logged, and not sent to the client.
     pub fn internal(cause: impl std::fmt::Display) -> Self {
         tracing::error!(%cause, "a JSON-RPC call failed inside the node");
         Self::new(ErrorKind::Internal, "internal error")
     }
 
-    /// A revert with the reason that its data hold.
+    /// Creates the error for a revert, with the reason decoded from its output.
     pub fn reverted(output: Bytes) -> Self {
         let message = match revert_reason(&output) {
             Some(reason) => format!("execution reverted: {reason}"),
@@ -211,7 +216,7 @@ impl RpcError {
         self
     }
 
-    /// Adds the id of the request to an error of the node itself, as `{"request": …}` in `data`.
+    /// Adds the id of the request to an internal error, as `{"request": …}` in `data`.
     pub fn of_request(mut self, request: Option<&RequestId>) -> Self {
         if self.kind == ErrorKind::Internal && self.data.is_none() {
             self.data = request.cloned().map(ErrorData::Request);
@@ -219,12 +224,12 @@ impl RpcError {
         self
     }
 
-    /// Code in the error object.
+    /// Returns the code in the error object.
     pub fn code(&self) -> i64 {
         self.kind as i64
     }
 
-    /// Returns the approximate size of `data` in an answer, bytes.
+    /// Returns the approximate size of `data` in an answer, in bytes.
     pub fn data_bytes(&self) -> usize {
         match &self.data {
             Some(ErrorData::Output(output)) => 2 * output.len(),
@@ -232,7 +237,7 @@ impl RpcError {
         }
     }
 
-    /// The error object of JSON-RPC 2.0.
+    /// Returns the error object of JSON-RPC 2.0.
     pub fn to_json(&self) -> Value {
         let mut object = json!({ "code": self.code(), "message": self.message });
         match &self.data {
@@ -258,17 +263,18 @@ impl From<RpcError> for Stop {
 const ERROR_SELECTOR: [u8; 4] = [0x08, 0xc3, 0x79, 0xa0];
 /// Selector of Solidity's `Panic(uint256)`.
 const PANIC_SELECTOR: [u8; 4] = [0x4e, 0x48, 0x7b, 0x71];
-/// Longest reason that is repeated in a message, bytes; all of it is in `data`.
+/// Limit on the part of a revert reason that a message quotes. The whole reason is in `data`.
 const MAX_REASON_BYTES: usize = 1_024;
 
-/// The reason in the data of a revert: `Error(string)` as its text, `Panic(uint256)` with geth's
-/// message.
+/// Decodes the reason in the data of a revert: the text of an `Error(string)`, or geth's message
+/// for a `Panic(uint256)`.
 pub fn revert_reason(data: &[u8]) -> Option<String> {
     let (selector, body) = data.split_first_chunk::<4>()?;
     match *selector {
         ERROR_SELECTOR => {
-            let offset = word(body, 0)?;
-            let length = word(body, offset)?;
+            // The ABI encodes a string as an offset, at which its length and its bytes follow.
+            let offset = read_abi_usize(body, 0)?;
+            let length = read_abi_usize(body, offset)?;
             let start = offset.checked_add(32)?;
             let text = body.get(start..start.checked_add(length)?)?;
             let text = &text[..text.len().min(MAX_REASON_BYTES)];
@@ -285,13 +291,14 @@ pub fn revert_reason(data: &[u8]) -> Option<String> {
     }
 }
 
-/// The 32-byte word at `offset`, when it fits a `usize`.
-fn word(body: &[u8], offset: usize) -> Option<usize> {
+/// Reads the 32-byte word at `offset`, if it fits a `usize`.
+fn read_abi_usize(body: &[u8], offset: usize) -> Option<usize> {
     let word = body.get(offset..offset.checked_add(32)?)?;
     usize::try_from(U256::from_be_slice(word)).ok()
 }
 
-/// Meaning of a panic code (Solidity documentation, "Panic via assert and Error via require").
+/// Returns the meaning of a panic code (Solidity documentation, "Panic via assert and Error via
+/// require").
 fn panic_reason(code: u64) -> Option<&'static str> {
     Some(match code {
         0x00 => "generic panic",
@@ -359,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_reasons_are_no_reasons() {
+    fn malformed_revert_data_has_no_reason() {
         let whole = encode_error("abc");
         for length in 0..4 + 64 + 3 {
             assert_eq!(revert_reason(&whole[..length]), None, "{length} bytes");

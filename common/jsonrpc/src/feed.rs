@@ -1,7 +1,8 @@
 //! Encoded notifications of the newest blocks, shared by all connections.
 //!
-//! Subscriptions to the same events have the same id, so a notification is the same bytes for each of them. The first
-//! connection that needs a block encodes it; the others wait and write the same memory.
+//! Subscriptions to the same events have the same id, so their notifications are the same bytes.
+//! The first connection that needs a block encodes its notifications. The other connections wait
+//! for it, and then send the same buffers.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,55 +19,66 @@ use crate::{
     subscriptions::{Subscription, Topic},
 };
 
-/// Blocks whose notifications are kept: connections that keep up read the newest, others have them read again.
-const KEPT_BLOCKS: u64 = 8;
-/// Bytes of notifications that are kept; beyond it the oldest go.
-const KEPT_BYTES: usize = 8 << 20;
-/// Entries that are kept. Most filters find nothing in a block, and such an entry has no bytes.
-const KEPT_ENTRIES: usize = 16_384;
+/// Number of recent blocks whose notifications are cached. Connections that keep up need only the
+/// newest block. For a connection that lags further, the block is read and encoded again.
+const MAX_CACHED_BLOCKS: u64 = 8;
+/// Limit on the size of the cached notifications. Beyond it, the oldest are evicted.
+const MAX_CACHED_BYTES: usize = 8 << 20;
+/// Limit on the number of entries. The size limit alone is not enough: most log queries match
+/// nothing in a block, and such an entry has no bytes.
+const MAX_CACHED_ENTRIES: usize = 16_384;
 
 type Frames = Arc<[Bytes]>;
+/// A block's height and a subscription's id.
+type CacheKey = (u64, u128);
 
+/// The notifications of one subscription about one block.
 #[derive(Debug, Default)]
 struct Entry {
     frames: Arc<OnceCell<Frames>>,
-    bytes: usize,
+    size_bytes: usize,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
-    /// The head for which all this holds.
+struct NotificationCache {
+    /// The head of the chain to which the entries belong.
     head: HeadMark,
-    /// By height and subscription.
-    entries: BTreeMap<(u64, u128), Entry>,
-    bytes: usize,
+    entries: BTreeMap<CacheKey, Entry>,
+    total_bytes: usize,
 }
 
-impl Kept {
-    /// Counts an entry, and drops the oldest ones beyond the bounds.
-    fn count(&mut self, key: (u64, u128), bytes: usize) {
+impl NotificationCache {
+    /// Records the size of an entry, and evicts the oldest entries until the limits are met.
+    fn record_size_and_evict(&mut self, key: CacheKey, size_bytes: usize) {
         if let Some(entry) = self.entries.get_mut(&key) {
-            // A block that took the place of a lost one may have shorter notifications.
-            self.bytes = self.bytes - entry.bytes + bytes;
-            entry.bytes = bytes;
+            // The size can shrink: a block that replaces a lost block may have shorter
+            // notifications.
+            self.total_bytes = self.total_bytes - entry.size_bytes + size_bytes;
+            entry.size_bytes = size_bytes;
         }
-        let newest = self.entries.last_key_value();
-        let newest = newest.map_or(0, |((height, _), _)| *height);
+
+        let newest_height = self
+            .entries
+            .last_key_value()
+            .map_or(0, |((height, _), _)| *height);
         while let Some(((height, _), _)) = self.entries.first_key_value() {
-            let is_old = height + KEPT_BLOCKS <= newest;
-            if !is_old && self.bytes <= KEPT_BYTES && self.entries.len() <= KEPT_ENTRIES {
+            let is_old = height + MAX_CACHED_BLOCKS <= newest_height;
+            let is_within_limits =
+                self.total_bytes <= MAX_CACHED_BYTES && self.entries.len() <= MAX_CACHED_ENTRIES;
+            if !is_old && is_within_limits {
                 break;
             }
-            if let Some((_, dropped)) = self.entries.pop_first() {
-                self.bytes -= dropped.bytes;
+
+            if let Some((_, evicted)) = self.entries.pop_first() {
+                self.total_bytes -= evicted.size_bytes;
             }
         }
     }
 }
 
-/// The cache of notifications.
+/// Encodes notifications, and caches them for all connections of a server.
 #[derive(Default)]
-pub(crate) struct Feed(Mutex<Kept>);
+pub(crate) struct Feed(Mutex<NotificationCache>);
 
 impl Feed {
     /// Returns the notifications of a subscription about its next block.
@@ -76,58 +88,73 @@ impl Feed {
         subscription: &Subscription,
         budget: &Arc<AnswerBudget>,
     ) -> Result<Frames, EventError> {
-        let key = (subscription.next, subscription.id);
+        let key = (subscription.next_height, subscription.id);
         let encode = || encode(source, subscription, budget);
-        let is_shared = subscription.after_log.is_none();
-        let frames = match is_shared {
-            true => self
-                .cell(source, key)
+
+        // A subscription that resumes within a block skips some logs, so it cannot use the cache.
+        let is_shared = subscription.after_log_index.is_none();
+        let frames = if is_shared {
+            self.cell(source, key)
                 .get_or_try_init(encode)
                 .await
-                .cloned(),
-            false => encode().await,
+                .cloned()
+        } else {
+            encode().await
         };
-        let mut kept = self.0.lock();
+
+        let mut cache = self.0.lock();
         match &frames {
-            Ok(frames) if is_shared => kept.count(key, frames.iter().map(Bytes::len).sum()),
-            // The cache may hold the memory that is missing.
+            Ok(frames) if is_shared => {
+                cache.record_size_and_evict(key, frames.iter().map(Bytes::len).sum());
+            }
+            // Clear the cache, because it may hold the memory that the budget lacks.
             Err(EventError::Refused(error)) if error.kind == ErrorKind::Limit => {
-                *kept = Kept::default();
+                *cache = NotificationCache::default();
             }
             _ => {}
         }
         frames
     }
 
-    fn cell(&self, source: &impl EventSource, key: (u64, u128)) -> Arc<OnceCell<Frames>> {
-        let mut kept = self.0.lock();
+    /// Returns the cell for the frames of an entry, and creates the entry if it is missing.
+    fn cell(&self, source: &impl EventSource, key: CacheKey) -> Arc<OnceCell<Frames>> {
+        let mut cache = self.0.lock();
+
+        // Clear the cache unless the head extends the cached chain. After a recovery with data
+        // loss, the new epoch has other blocks at the same heights.
         let head = source.head();
-        // After an accepted data loss, a new epoch has other blocks at the same heights.
-        if !head.extends(&kept.head) {
-            *kept = Kept::default();
+        if !head.extends(&cache.head) {
+            *cache = NotificationCache::default();
         }
-        kept.head = head;
-        Arc::clone(&kept.entries.entry(key).or_default().frames)
+        cache.head = head;
+
+        Arc::clone(&cache.entries.entry(key).or_default().frames)
     }
 }
 
+/// Reads the next block of a subscription, and encodes its notifications.
 async fn encode(
     source: &impl EventSource,
     subscription: &Subscription,
     budget: &Arc<AnswerBudget>,
 ) -> Result<Frames, EventError> {
-    let (height, after) = (subscription.next, subscription.after_log);
-    let out = Notifier::new(subscription.id, AnswerBuffer::shared(budget));
-    let out = match &subscription.topic {
-        Topic::NewHeads => source.notify_header(height, out).await?,
+    let height = subscription.next_height;
+    let notifier = Notifier::new(subscription.id, AnswerBuffer::shared(budget));
+    let notifier = match &subscription.topic {
+        Topic::NewHeads => source.notify_header(height, notifier).await?,
         Topic::Logs(query) => {
             source
-                .notify_logs(Arc::clone(query), height, after, out)
+                .notify_logs(
+                    Arc::clone(query),
+                    height,
+                    subscription.after_log_index,
+                    notifier,
+                )
                 .await?
         }
-        Topic::Transactions { .. } | Topic::Syncing => out,
+        Topic::Transactions { .. } | Topic::Syncing => notifier,
     };
-    Ok(out.into_parts().into())
+    Ok(notifier.into_parts().into())
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The JSON-RPC layer of node and gateway.
 //!
-//! [`envelope`], [`params`] and [`error`] define the wire format, and [`methods`] says which node can answer a call.
-//! [`filters`], [`subscriptions`] and [`websocket`] hold all per-client state. They read the chain through the traits in
-//! [`source`], which a node implements with its storage and the gateway with calls to nodes.
+//! [`envelope`], [`params`] and [`error`] define the wire format, and [`methods`] says which node
+//! can answer a call. [`filters`], [`subscriptions`] and [`websocket`] hold all per-client state.
+//! They read the chain through the traits in [`source`], which a node implements with its storage
+//! and the gateway with calls to nodes.
 //!
-//! Every visible block is final, so a filter or subscription is a cursor: the next block to report. It has no queue, is
-//! tied to no node, and advances only after a successful read.
+//! Every visible block is final, so a filter or subscription is a cursor: the next block to report.
+//! It has no queue, is tied to no node, and advances only after a successful read.
 
 pub mod answers;
 pub mod deadline;

@@ -9,11 +9,11 @@ use crate::{
     params::{AddressParam, BlockParam, BoundedVec, HashParam, NumberOrTag, OneOrMany, Params},
 };
 
-/// Most addresses in a query (geth's bound).
+/// Limit on the addresses in a query, as in geth.
 const MAX_ADDRESSES: usize = 1_000;
-/// Most positions of topics: a log has no more (EVM, `LOG4`).
+/// Limit on the topic positions in a query. A log has no more topics (EVM, `LOG4`).
 const MAX_TOPICS: usize = 4;
-/// Most alternatives at one position (geth's bound).
+/// Limit on the alternatives at one topic position, as in geth.
 const MAX_ALTERNATIVES: usize = 1_000;
 /// graph-node and Ponder retry with fewer blocks when an error has this phrase.
 pub const NARROW: &str = "block range too large";
@@ -25,8 +25,8 @@ pub fn too_many_logs(max_logs: usize) -> RpcError {
     ))
 }
 
-/// Returns the error for a range whose answer exceeds `max_bytes`. FireFly's listeners halve their page on
-/// `Response size is larger than.*limit`.
+/// Returns the error for a range whose answer exceeds `max_bytes`. FireFly's listeners halve their
+/// page size when an error matches `Response size is larger than.*limit`.
 pub fn too_many_bytes(max_bytes: usize) -> RpcError {
     let mib = max_bytes >> 20;
     RpcError::limit(format!(
@@ -34,6 +34,7 @@ pub fn too_many_bytes(max_bytes: usize) -> RpcError {
     ))
 }
 
+/// A query as the client wrote it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Description {
@@ -57,7 +58,7 @@ type Alternatives = OneOrMany<Option<HashParam>, MAX_ALTERNATIVES>;
 pub enum Blocks {
     /// The block with this hash.
     One(B256),
-    /// From one to another, both inclusive.
+    /// The first and the last block of an inclusive range.
     Range(BlockParam, BlockParam),
 }
 
@@ -67,18 +68,22 @@ pub struct LogQuery {
     blocks: Blocks,
     addresses: Vec<Address>,
     topics: Vec<Vec<B256>>,
-    /// The hashes of each list, computed once for all bloom filters.
-    hashes: Vec<Vec<B256>>,
+    /// The hashes of the addresses, and then of each position's topics. They are computed once, for
+    /// all the bloom filters that the query tests.
+    bloom_hashes: Vec<Vec<B256>>,
 }
 
 impl LogQuery {
-    /// Returns the approximate memory of the query.
-    pub(crate) fn bytes(&self) -> usize {
-        let lists = self
-            .hashes
+    /// Returns the approximate memory that the query takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let hash_bytes: usize = self
+            .bloom_hashes
             .iter()
-            .map(|list| size_of_val(list) + size_of_val(&list[..]));
-        size_of::<Self>() + 2 * lists.sum::<usize>()
+            .map(|list| size_of_val(list) + size_of_val(&list[..]))
+            .sum();
+
+        // The addresses and topics take about as much as their hashes.
+        size_of::<Self>() + 2 * hash_bytes
     }
 
     /// Reads the parameter of `eth_getLogs` and `eth_newFilter`.
@@ -87,9 +92,10 @@ impl LogQuery {
         Self::read_at(params, 0)
     }
 
-    /// As [`Self::read`], for the parameter at `index`.
+    /// Reads a query from the parameter at `index`.
     pub fn read_at(params: &Params<'_>, index: usize) -> Result<Self, RpcError> {
         let described: Description = params.object(index)?;
+
         let blocks = match (
             described.block_hash,
             described.from_block,
@@ -108,26 +114,43 @@ impl LogQuery {
                 Blocks::Range(or_latest(from), or_latest(to))
             }
         };
-        let addresses = described.address.into_iter().flat_map(OneOrMany::into_vec);
-        let addresses = sorted(addresses.map(|address| address.0).collect());
-        let alternatives = |position: Option<Alternatives>| {
-            let topics = position.into_iter().flat_map(OneOrMany::into_vec);
-            let topics: Option<Vec<B256>> = topics.map(|topic| Some(topic?.0)).collect();
-            sorted(topics.unwrap_or_default())
+
+        let addresses = described
+            .address
+            .into_iter()
+            .flat_map(OneOrMany::into_vec)
+            .map(|address| address.0)
+            .collect();
+        let addresses: Vec<Address> = sorted_set(addresses);
+
+        let read_alternatives = |position: Option<Alternatives>| {
+            // A `null` among the alternatives makes the position a wildcard: an empty list.
+            let topics: Option<Vec<B256>> = position
+                .into_iter()
+                .flat_map(OneOrMany::into_vec)
+                .map(|topic| Some(topic?.0))
+                .collect();
+            sorted_set(topics.unwrap_or_default())
         };
-        let positions = described.topics.into_iter().flat_map(|list| list.0);
-        let topics: Vec<Vec<B256>> = positions.map(alternatives).collect();
-        let mut hashes: Vec<Vec<B256>> = vec![addresses.iter().map(keccak256).collect()];
-        hashes.extend(
+        let topics: Vec<Vec<B256>> = described
+            .topics
+            .into_iter()
+            .flat_map(|list| list.0)
+            .map(read_alternatives)
+            .collect();
+
+        let mut bloom_hashes: Vec<Vec<B256>> = vec![addresses.iter().map(keccak256).collect()];
+        bloom_hashes.extend(
             topics
                 .iter()
                 .map(|list| list.iter().map(keccak256).collect()),
         );
+
         Ok(Self {
             blocks,
             addresses,
             topics,
-            hashes,
+            bloom_hashes,
         })
     }
 
@@ -136,7 +159,7 @@ impl LogQuery {
         self.blocks
     }
 
-    /// Returns the emitters, of which any matches.
+    /// Returns the addresses from which a matching log may come.
     pub fn addresses(&self) -> &[Address] {
         &self.addresses
     }
@@ -166,27 +189,31 @@ impl LogQuery {
         json!([self.addresses, self.topics]).to_string().into()
     }
 
-    /// Whether a block with this bloom filter may hold a match.
+    /// Returns whether a block with this bloom filter may hold a match.
     pub fn may_match(&self, bloom: &Bloom) -> bool {
         self.may_match_keys(|hash| bloom.contains_input(BloomInput::Hash(*hash)))
     }
 
-    /// As [`Self::may_match`] for another filter. `is_set` gets the hash of an address or topic.
+    /// Does the test of [`Self::may_match`] on another kind of bloom filter. `is_set` returns
+    /// whether that filter contains the hash of an address or topic.
     pub fn may_match_keys(&self, is_set: impl Fn(&B256) -> bool) -> bool {
-        self.hashes
+        self.bloom_hashes
             .iter()
             .all(|list| list.is_empty() || list.iter().any(&is_set))
     }
 
-    /// Whether a log matches. As in geth, even a wildcard needs a topic at its position.
+    /// Returns whether a log matches. As in geth, even a wildcard needs a topic at its position.
     pub fn matches(&self, log: &Log) -> bool {
-        let mut positions = self.topics.iter().zip(log.topics());
-        admits(&self.addresses, &log.address)
+        matches_any(&self.addresses, &log.address)
             && log.topics().len() >= self.topics.len()
-            && positions.all(|(list, topic)| admits(list, topic))
+            && self
+                .topics
+                .iter()
+                .zip(log.topics())
+                .all(|(alternatives, topic)| matches_any(alternatives, topic))
     }
 
-    /// First block that an installed filter reports when `head` is known to its client.
+    /// Returns the first block that a new filter reports, if its client already knows `head`.
     pub fn first_to_report(&self, head: u64) -> u64 {
         match self.blocks {
             Blocks::One(_) => u64::MAX,
@@ -195,7 +222,7 @@ impl LogQuery {
         }
     }
 
-    /// Last block that an installed filter reports.
+    /// Returns the last block that an installed filter reports.
     pub fn last_to_report(&self, head: u64) -> u64 {
         match self.blocks {
             Blocks::Range(_, BlockParam::Number(to)) => to.min(head),
@@ -204,14 +231,15 @@ impl LogQuery {
     }
 }
 
-fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
+fn sorted_set<T: Ord>(mut items: Vec<T>) -> Vec<T> {
     items.sort_unstable();
     items.dedup();
     items.shrink_to_fit();
     items
 }
 
-fn admits<T: Ord>(alternatives: &[T], item: &T) -> bool {
+/// Returns whether `item` is among the sorted `alternatives`. An empty list is a wildcard.
+fn matches_any<T: Ord>(alternatives: &[T], item: &T) -> bool {
     alternatives.is_empty() || alternatives.binary_search(item).is_ok()
 }
 

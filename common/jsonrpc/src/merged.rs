@@ -1,16 +1,18 @@
 //! Merged reads: a batch in which a gateway sends the cheap reads of several clients (decision 61).
 //!
-//! The node answers within milliseconds, with one member for each call, in order. It defers a call that turns out slow,
-//! large or faulty, and the gateway sends that call again alone.
+//! The node answers within milliseconds, with one member for each call, in order. It defers a call
+//! that turns out to be slow, large or faulty, and the gateway sends that call again on its own.
 
-/// On a request, marks a batch as merged reads. The response to any request with this header has it too, with the number
-/// of such batches that the node executes at one time. Earlier releases ignore it.
+/// The header that marks a request's batch as merged reads.
+///
+/// The response to any request with this header has the header too. There its value is the number
+/// of such batches that the node executes at one time. Earlier releases ignore the header.
 pub const MERGED_HEADER: &str = "axolotl-merged";
 /// Stands in for the answer to a deferred call.
 pub const DEFERRED: &[u8] = b"null";
-/// Most calls in one batch: about a millisecond of work.
+/// Limit on the calls in one batch: about a millisecond of work.
 pub const MAX_READS: usize = 32;
-/// Longest call that shares a request, bytes: the gateway's copy is charged to no budget.
+/// Size limit for a call that is merged, because the gateway's copy is charged to no budget.
 pub const MAX_CALL_BYTES: usize = 4 << 10;
 
 /// Returns whether a method has no effects, and usually takes less time than an HTTP request.

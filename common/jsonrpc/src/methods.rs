@@ -1,11 +1,12 @@
 //! The table of methods, by what a node needs to answer them.
 //!
-//! A node serves no method that is missing here, so none can be added without deciding how the gateway routes it.
+//! A node serves only the methods listed here, so no method can be added without deciding how the
+//! gateway routes it.
 
 /// What the answer to a method depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Routing {
-    /// Blocks at most.
+    /// Nothing but blocks, if anything.
     Any,
     /// The state of one block.
     State {
@@ -18,9 +19,10 @@ pub enum Routing {
     AddressIndex,
     /// Adds a transaction to the pool.
     Send,
-    /// The same, and waits for its receipt.
+    /// Adds a transaction to the pool, and waits for its receipt.
     SendAndWait,
-    /// An account's pooled transactions if the block is `pending`; otherwise the state of that block.
+    /// An account's pooled transactions if the block is `pending`; otherwise the state of that
+    /// block.
     Nonce,
     /// The pooled transactions of the account `from`.
     Fill,
@@ -36,7 +38,7 @@ pub enum Routing {
     Filter(FilterCall),
     /// Starts a subscription of the connection.
     Subscribe,
-    /// Ends one.
+    /// Ends a subscription of the connection.
     Unsubscribe,
     /// The keys of the development accounts.
     Signer,

@@ -10,6 +10,7 @@ use crate::{answers::AnswerBuffer, error::RpcError};
 
 /// Collects notifications of one subscription.
 pub struct Notifier {
+    /// The JSON text that precedes the result in each notification.
     prefix: String,
     frames: AnswerBuffer,
 }
@@ -22,15 +23,17 @@ impl Notifier {
         Self { prefix, frames }
     }
 
-    /// Appends a notification. The value is serialized twice, since a frame begins with its length.
+    /// Appends a notification. The result is serialized twice, first only to count its bytes,
+    /// because a frame begins with its length.
     ///
     /// # Errors
     /// When the memory budget is exhausted.
     pub fn push<T: Serialize + ?Sized>(&mut self, result: &T) -> Result<(), RpcError> {
         let suffix = b"}}";
-        let mut length = Length(self.prefix.len() + suffix.len());
-        serde_json::to_writer(&mut length, result).map_err(RpcError::internal)?;
-        self.frames.push(&text_head(length.0))?;
+        let mut counter = ByteCounter(self.prefix.len() + suffix.len());
+        serde_json::to_writer(&mut counter, result).map_err(RpcError::internal)?;
+
+        self.frames.push(&text_head(counter.0))?;
         self.frames.push(self.prefix.as_bytes())?;
         self.frames.push_json(result)?;
         self.frames.push(suffix)
@@ -42,9 +45,9 @@ impl Notifier {
 }
 
 /// Counts the bytes that are written to it.
-struct Length(usize);
+struct ByteCounter(usize);
 
-impl io::Write for Length {
+impl io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len();
         Ok(bytes.len())

@@ -14,11 +14,12 @@ use serde_json::value::RawValue;
 
 use crate::error::RpcError;
 
-/// Most parameters of one call; no method takes as many.
+/// Limit on the parameters of one call. No method takes as many.
 const MAX_PARAMS: usize = 16;
-/// Highest block in a request: geth's numbers are signed.
+/// Highest block number in a request, because geth's block numbers are signed.
 const MAX_HEIGHT: u64 = i64::MAX.unsigned_abs();
-/// Memory for the decoded parameters of one call, bytes: the 10,000 calls of the largest `eth_simulateV1`, with eight members each.
+/// Limit on the memory for the decoded parameters of one call. It is enough for the 10,000 calls of
+/// the largest `eth_simulateV1`, with eight members each.
 pub const MAX_DECODED_BYTES: u32 = 16 << 20;
 
 /// Positional parameters of one call, not yet decoded.
@@ -33,23 +34,25 @@ impl<'a> Params<'a> {
         if !raw.starts_with('[') {
             return Err(RpcError::invalid_params("non-array args".into()));
         }
+
         let values: BoundedVec<&'a RawValue, MAX_PARAMS> = serde_json::from_str(raw)
             .map_err(|_| RpcError::invalid_params("too many arguments".into()))?;
         Ok(Self(values.0))
     }
 
-    /// Estimates the memory of the decoded parameters, bytes, apart from the content of strings.
+    /// Estimates the bytes that the decoded parameters take, apart from the content of strings.
     ///
     /// # Errors
     /// When that is more than one call may take, or cannot be estimated.
     pub fn decoded_bytes(&self) -> Result<u32, RpcError> {
-        let each = self
+        let total_bytes = self
             .0
             .iter()
-            .map(|raw| json::estimate_memory(raw.get().as_bytes()));
-        let all: Result<usize, _> = each.sum();
-        let all = all.map_err(|error| RpcError::invalid_params(error.to_string()))?;
-        match u32::try_from(all) {
+            .map(|raw| json::estimate_memory(raw.get().as_bytes()))
+            .sum::<Result<usize, _>>()
+            .map_err(|error| RpcError::invalid_params(error.to_string()))?;
+
+        match u32::try_from(total_bytes) {
             Ok(bytes @ ..=MAX_DECODED_BYTES) => Ok(bytes),
             _ => Err(RpcError::limit(
                 "limit exceeded: the parameters hold too many values; split the call".into(),
@@ -67,35 +70,38 @@ impl<'a> Params<'a> {
         Ok(())
     }
 
-    /// Returns all parameters as they came, for a server that leaves their check to another.
+    /// Returns all parameters unchecked, for a server that forwards them to another server.
     pub fn values(&self) -> Result<Vec<serde_json::Value>, RpcError> {
         let value = |index| Ok(self.optional(index)?.unwrap_or_default());
         (0..self.0.len()).map(value).collect()
     }
 
-    /// The parameter at `index`, which must be there.
+    /// Decodes the parameter at `index`, which must be present.
     pub fn required<T: Deserialize<'a>>(&self, index: usize) -> Result<T, RpcError> {
         self.optional(index)?.ok_or_else(|| {
             RpcError::invalid_params(format!("missing value for required argument {index}"))
         })
     }
 
-    /// The parameter at `index`; `null` counts as absent.
+    /// Decodes the parameter at `index`; `null` counts as absent.
     pub fn optional<T: Deserialize<'a>>(&self, index: usize) -> Result<Option<T>, RpcError> {
         let Some(raw) = self.0.get(index) else {
             return Ok(None);
         };
+
         let decoded = panics::contain(|| serde_json::from_str(raw.get()));
         decoded.map_err(RpcError::internal)?.map_err(|error| {
             let text = error.to_string();
-            // The position is relative to the argument, and would be misleading.
-            let place = format!(" at line {} column {}", error.line(), error.column());
-            let why = text.strip_suffix(&place).unwrap_or(&text);
+            // Remove serde's position, which would mislead: it is relative to the argument, and not
+            // to the request.
+            let position = format!(" at line {} column {}", error.line(), error.column());
+            let why = text.strip_suffix(&position).unwrap_or(&text);
             RpcError::invalid_params(format!("invalid argument {index}: {why}"))
         })
     }
 
-    /// The list at `index`, which must be there. Clients in Go write `null` for an empty one.
+    /// Decodes the list at `index`, which must be present. Accepts `null` as an empty list, because
+    /// clients in Go write it that way.
     pub fn list<T: Deserialize<'a>, const MAX: usize>(
         &self,
         index: usize,
@@ -106,7 +112,7 @@ impl<'a> Params<'a> {
         }
     }
 
-    /// The parameter at `index`, which must be there and an object.
+    /// Decodes the parameter at `index`, which must be present and an object.
     pub fn object<T: Deserialize<'a>>(&self, index: usize) -> Result<T, RpcError> {
         // Serde would accept a list as an object with the members in order.
         let raw = self.0.get(index).map(|raw| raw.get());
@@ -118,13 +124,13 @@ impl<'a> Params<'a> {
         self.required(index)
     }
 
-    /// The parameter at `index`, which must be an object if it is there.
+    /// Decodes the parameter at `index`, which must be an object if it is present.
     pub fn optional_object<T: Deserialize<'a>>(&self, index: usize) -> Result<Option<T>, RpcError> {
         let raw = self.0.get(index).map(|raw| raw.get());
-        match raw.is_none_or(|text| text == "null") {
-            true => Ok(None),
-            false => self.object(index).map(Some),
+        if raw.is_none_or(|text| text == "null") {
+            return Ok(None);
         }
+        self.object(index).map(Some)
     }
 }
 
@@ -133,8 +139,8 @@ pub struct BoundedVec<T, const MAX: usize>(pub Vec<T>);
 
 impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for BoundedVec<T, MAX> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct List<T, const MAX: usize>(PhantomData<T>);
-        impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for List<T, MAX> {
+        struct ListVisitor<T, const MAX: usize>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for ListVisitor<T, MAX> {
             type Value = Vec<T>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -149,14 +155,17 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for BoundedVec
                         None => return Ok(items),
                     }
                 }
+
+                // The list is full. Check for a further item without decoding it.
                 match seq.next_element::<IgnoredAny>()? {
                     Some(_) => Err(A::Error::custom(format!("more than {MAX} entries"))),
                     None => Ok(items),
                 }
             }
         }
+
         deserializer
-            .deserialize_seq(List::<T, MAX>(PhantomData))
+            .deserialize_seq(ListVisitor::<T, MAX>(PhantomData))
             .map(Self)
     }
 }
@@ -173,24 +182,24 @@ enum HexError {
     /// A quantity without a digit.
     #[error("hex string \"0x\"")]
     NoDigits,
-    /// A quantity has one form only.
+    /// A quantity with leading zeros, which its canonical form does not have.
     #[error("hex number with leading zero digits")]
     LeadingZeros,
     /// A quantity that is too large.
     #[error("hex number > {0} bits")]
     TooLarge(usize),
-    /// Something else than a hexadecimal digit.
+    /// A character that is not a hexadecimal digit.
     #[error("invalid hex string")]
     NoHex,
-    /// Data of another length.
+    /// Fixed-size data of the wrong length.
     #[error("hex string has length {found}, want {want}")]
     Length {
-        /// Digits that are there.
+        /// The number of digits in the text.
         found: usize,
-        /// Digits that must be there.
+        /// The required number of digits.
         want: usize,
     },
-    /// Half a byte is left.
+    /// Data with an odd number of digits.
     #[error("hex string of odd length")]
     OddLength,
     /// A block above [`MAX_HEIGHT`].
@@ -198,8 +207,8 @@ enum HexError {
     BlockNumber,
 }
 
-/// Digits of a `0x` string.
-fn digits(text: &str) -> Result<&str, HexError> {
+/// Returns the digits of a `0x` string.
+fn strip_hex_prefix(text: &str) -> Result<&str, HexError> {
     match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => Ok(digits),
         None if text.is_empty() => Err(HexError::Empty),
@@ -207,12 +216,14 @@ fn digits(text: &str) -> Result<&str, HexError> {
     }
 }
 
-/// Reads a quantity: `0x`, at least one digit, no leading zeros. As in geth, nothing at all is zero.
-fn quantity(text: &str, bits: usize) -> Result<U256, HexError> {
+/// Parses a quantity: `0x`, at least one digit, no leading zeros. As in geth, an empty string is
+/// zero.
+fn parse_quantity(text: &str, bits: usize) -> Result<U256, HexError> {
     if text.is_empty() {
         return Ok(U256::ZERO);
     }
-    let digits = digits(text)?;
+
+    let digits = strip_hex_prefix(text)?;
     if digits.is_empty() {
         return Err(HexError::NoDigits);
     }
@@ -225,29 +236,32 @@ fn quantity(text: &str, bits: usize) -> Result<U256, HexError> {
     if !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
         return Err(HexError::NoHex);
     }
+
     U256::from_str_radix(digits, 16).map_err(|_| HexError::NoHex)
 }
 
-/// Reads data of exactly `N` bytes.
-fn fixed<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
-    let digits = digits(text)?;
+/// Parses data of exactly `N` bytes.
+fn parse_fixed_bytes<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
+    let digits = strip_hex_prefix(text)?;
     if digits.len() != 2 * N {
         return Err(HexError::Length {
             found: digits.len(),
             want: 2 * N,
         });
     }
+
     let mut bytes = [0; N];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| HexError::NoHex)?;
     Ok(bytes)
 }
 
-/// Reads data of any length. As in geth, an empty string is no data.
-fn data(text: &str) -> Result<Bytes, HexError> {
+/// Parses data of any length. As in geth, an empty string is empty data.
+fn parse_data(text: &str) -> Result<Bytes, HexError> {
     if text.is_empty() {
         return Ok(Bytes::new());
     }
-    let digits = digits(text)?;
+
+    let digits = strip_hex_prefix(text)?;
     if digits.len() % 2 == 1 {
         return Err(HexError::OddLength);
     }
@@ -260,26 +274,31 @@ fn data(text: &str) -> Result<Bytes, HexError> {
 pub struct Slot(pub String);
 
 impl Slot {
-    /// Reads up to 32 bytes, with or without `0x`, and returns them with their number.
+    /// Parses a key of up to 32 bytes, with or without `0x`. Returns the key, padded on the left
+    /// with zeros, and its length in bytes before the padding.
     ///
     /// # Errors
-    /// With geth's messages.
+    /// When the key is too long or not hexadecimal. The messages are geth's.
     pub fn read(&self) -> Result<(B256, usize), RpcError> {
         let text = &self.0;
-        let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
-        let digits = digits.unwrap_or(text);
-        let wrong = |why| Err(RpcError::invalid_params(format!("{why}: {text:?}")));
+        let digits = text
+            .strip_prefix("0x")
+            .or_else(|| text.strip_prefix("0X"))
+            .unwrap_or(text);
+        let invalid = |why| Err(RpcError::invalid_params(format!("{why}: {text:?}")));
         if digits.len() > 64 {
-            return wrong("storage key too long (want at most 32 bytes)");
+            return invalid("storage key too long (want at most 32 bytes)");
         }
+
         let mut bytes = [0; 32];
         match hex::decode_to_slice(format!("{digits:0>64}"), &mut bytes) {
             Ok(()) => Ok((bytes.into(), digits.len().div_ceil(2))),
-            Err(_) => wrong("invalid hex in storage key"),
+            Err(_) => invalid("invalid hex in storage key"),
         }
     }
 }
 
+/// Declares a newtype that is deserialized from a JSON string by the function `$read`.
 macro_rules! from_text {
     ($(#[$doc:meta])* $name:ident($inner:ty), $read:expr) => {
         $(#[$doc])*
@@ -298,31 +317,31 @@ macro_rules! from_text {
 
 from_text! {
     /// Quantity of at most 64 bits.
-    Quantity(u64), |text| quantity(text, 64).map(|n| n.saturating_to())
+    Quantity(u64), |text| parse_quantity(text, 64).map(|n| n.saturating_to())
 }
 from_text! {
     /// Quantity of at most 128 bits: a price of gas.
-    Price(u128), |text| quantity(text, 128).map(|n| n.saturating_to())
+    Price(u128), |text| parse_quantity(text, 128).map(|n| n.saturating_to())
 }
 from_text! {
     /// Quantity of at most 256 bits.
-    Word(U256), |text| quantity(text, 256)
+    Word(U256), |text| parse_quantity(text, 256)
 }
 from_text! {
     /// Address, 20 bytes.
-    AddressParam(Address), |text| fixed::<20>(text).map(Address::from)
+    AddressParam(Address), |text| parse_fixed_bytes::<20>(text).map(Address::from)
 }
 from_text! {
     /// Hash, 32 bytes.
-    HashParam(B256), |text| fixed::<32>(text).map(B256::from)
+    HashParam(B256), |text| parse_fixed_bytes::<32>(text).map(B256::from)
 }
 from_text! {
     /// Any bytes.
-    Data(Bytes), data
+    Data(Bytes), parse_data
 }
 
-/// A number in hexadecimal or decimal digits, or a plain JSON number: what `eth_feeHistory` takes for its count. As in geth,
-/// leading zeros are fine here, and nothing at all is zero.
+/// The block count of `eth_feeHistory`: a string of hexadecimal or decimal digits, or a plain JSON
+/// number. As in geth, leading zeros are allowed here, and an empty string is zero.
 pub struct Count(pub u64);
 
 impl<'de> Deserialize<'de> for Count {
@@ -343,6 +362,7 @@ impl<'de> Deserialize<'de> for Count {
                 if text.is_empty() {
                     return Ok(0);
                 }
+
                 let hex = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
                 let (digits, radix) = hex.map_or((text, 10), |digits| (digits, 16));
                 match u64::from_str_radix(digits, radix) {
@@ -351,6 +371,7 @@ impl<'de> Deserialize<'de> for Count {
                 }
             }
         }
+
         deserializer.deserialize_any(CountVisitor).map(Self)
     }
 }
@@ -361,7 +382,7 @@ pub enum BlockParam {
     /// The head. `latest`, `safe` and `finalized` are the same: every visible block is final.
     #[default]
     Latest,
-    /// The head; only nonces look beyond it.
+    /// The head, except that a query for a nonce also counts pooled transactions.
     Pending,
     /// The block at this height.
     Number(u64),
@@ -370,15 +391,18 @@ pub enum BlockParam {
 }
 
 impl BlockParam {
-    /// Reads a tag or a height, or, where `hash` says so, 32 bytes of hash.
-    fn read(text: &str, hash: bool) -> Result<Self, HexError> {
+    /// Parses a tag or a height. If `may_be_hash` is set, also accepts a block hash, which is `0x`
+    /// and 64 digits.
+    fn read(text: &str, may_be_hash: bool) -> Result<Self, HexError> {
         Ok(match text {
             "latest" | "safe" | "finalized" => Self::Latest,
             "pending" => Self::Pending,
             "earliest" => Self::Number(0),
             "" => return Err(HexError::Empty),
-            _ if hash && text.len() == 66 => Self::Hash(fixed::<32>(text)?.into()),
-            _ => match quantity(text, 64)?.saturating_to::<u64>() {
+            _ if may_be_hash && text.len() == 66 => {
+                Self::Hash(parse_fixed_bytes::<32>(text)?.into())
+            }
+            _ => match parse_quantity(text, 64)?.saturating_to::<u64>() {
                 height @ 0..=MAX_HEIGHT => Self::Number(height),
                 _ => return Err(HexError::BlockNumber),
             },
@@ -387,7 +411,7 @@ impl BlockParam {
 }
 
 impl<'de> Deserialize<'de> for BlockParam {
-    /// EIP-1898: a text, or an object with `blockNumber` or `blockHash`.
+    /// Accepts a string, or an object with `blockNumber` or `blockHash` (EIP-1898).
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct BlockVisitor;
         impl<'de> Visitor<'de> for BlockVisitor {
@@ -402,7 +426,8 @@ impl<'de> Deserialize<'de> for BlockParam {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<BlockParam, A::Error> {
-                let (mut number, mut hash) = (None, None);
+                let mut number = None;
+                let mut hash = None;
                 while let Some(key) = map.next_key::<Cow<'_, str>>()? {
                     match key.as_ref() {
                         // Typed clients send both members, one of them `null`.
@@ -414,6 +439,7 @@ impl<'de> Deserialize<'de> for BlockParam {
                         }
                     }
                 }
+
                 match (number, hash) {
                     (Some(_), Some(_)) => Err(A::Error::custom(
                         "cannot specify both BlockHash and BlockNumber, choose one or the other",
@@ -426,6 +452,7 @@ impl<'de> Deserialize<'de> for BlockParam {
                 }
             }
         }
+
         deserializer.deserialize_any(BlockVisitor)
     }
 }
@@ -437,14 +464,14 @@ from_text! {
 
 /// One value, or a list of at most `MAX`.
 pub enum OneOrMany<T, const MAX: usize> {
-    /// One.
+    /// A single value.
     One(T),
     /// A list.
     Many(Vec<T>),
 }
 
 impl<T, const MAX: usize> OneOrMany<T, MAX> {
-    /// As a list.
+    /// Returns the values as a list.
     pub fn into_vec(self) -> Vec<T> {
         match self {
             Self::One(one) => vec![one],

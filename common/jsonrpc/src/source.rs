@@ -13,7 +13,7 @@ use crate::{error::RpcError, log_query::LogQuery, notification::Notifier};
 
 /// The chain as one call sees it.
 pub trait BlockSource: Sync {
-    /// An encoded result. It is opaque, so that the gateway can stream a node's.
+    /// An encoded result. It is opaque, so that the gateway can stream a node's result.
     type Output: Send;
     /// Why a call failed.
     type Error: From<RpcError> + Send;
@@ -68,10 +68,10 @@ pub trait BlockSource: Sync {
 /// Why the events of a block could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum EventError {
-    /// Subscriptions wait for as long as this lasts.
+    /// No node answers. Subscriptions wait for as long as this lasts.
     #[error("no node of the chain answers")]
     Unavailable,
-    /// Subscriptions retry for a few seconds, then close the connection.
+    /// The read was refused. Subscriptions retry for a few seconds, then close the connection.
     #[error(transparent)]
     Refused(#[from] RpcError),
 }
@@ -94,7 +94,7 @@ pub trait EventSource: Sync {
         out: Notifier,
     ) -> impl Future<Output = Result<Notifier, EventError>> + Send;
 
-    /// Appends the matching logs of a block whose index is above `after`.
+    /// Appends the matching logs of a block. Skips the logs up to and including the index `after`.
     fn notify_logs(
         &self,
         query: Arc<LogQuery>,
@@ -113,7 +113,7 @@ pub trait EventSource: Sync {
         out: &mut Notifier,
     ) -> Result<(), RpcError>;
 
-    /// Returns the [`sync_progress`], unless the source has the chain's newest blocks.
+    /// Returns the [`sync_progress`], or `None` if the source has the chain's newest blocks.
     fn sync_progress(&self) -> Option<Value>;
 }
 

@@ -1,10 +1,12 @@
-//! Subscriptions of WebSocket clients: what they are notified of, and from where on.
+//! Subscriptions of WebSocket clients: which events they report, and from which block on.
 //!
-//! A subscription to blocks or logs is a place in the chain: the next block that it reports. Its connection reports from
-//! there up to the head (see [`super::websocket`]), so there is no queue, and a slow client is a place that falls behind.
-//! Every visible block is final. The hash of a block and the index of a log therefore name the same event on each node: a
-//! client, or a gateway on its behalf, that lost its node subscribes at another one `after` the last event that it has, and
-//! misses none and gets none twice.
+//! A subscription to blocks or logs is a cursor: the next block to report. Its connection reports
+//! from there up to the head (see [`super::websocket`]). There is no queue, so a slow client only
+//! makes its cursor fall behind.
+//!
+//! Every visible block is final, so a block hash and a log index name the same event on each node.
+//! A client that lost its node, or a gateway on its behalf, subscribes at another node `after` the
+//! last event that it received. It misses no event, and gets none twice.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,9 +23,10 @@ use crate::{
     source::BlockSource,
 };
 
-/// Subscriptions of one connection. ethers opens one for each event that is listened to.
+/// Limit on a connection's subscriptions. The ethers library opens one for each event it watches.
 const MAX_SUBSCRIPTIONS: usize = 256;
-/// Blocks that a subscription may lag by default: half a minute of a busy chain, which every node has in memory.
+/// Default number of blocks by which a subscription may lag: half a minute of a busy chain, which
+/// every node has in memory.
 pub const MAX_LAG: u64 = 128;
 
 /// What a subscription reports.
@@ -35,7 +38,7 @@ pub(crate) enum Topic {
     Logs(Arc<LogQuery>),
     /// Transactions that enter the pool, whole or as their hashes.
     Transactions {
-        /// Whether whole ones are wanted.
+        /// Whether to report whole transactions instead of hashes.
         full: bool,
     },
     /// Whether the node is syncing.
@@ -43,7 +46,7 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
-    /// The same bytes for the same events.
+    /// Returns equal bytes for topics that report the same events.
     fn canonical(&self) -> Vec<u8> {
         match self {
             Self::NewHeads => b"newHeads".to_vec(),
@@ -53,55 +56,60 @@ impl Topic {
         }
     }
 
-    /// Returns whether its events are parts of blocks.
-    pub(crate) fn is_of_blocks(&self) -> bool {
+    /// Returns whether the topic's events are read from blocks.
+    pub(crate) fn reads_blocks(&self) -> bool {
         matches!(self, Self::NewHeads | Self::Logs(_))
     }
 }
 
 /// One subscription.
 pub(crate) struct Subscription {
-    /// Its number. Connections that subscribe to the same have the same one, so that an encoded notification serves all.
+    /// Connections that subscribe to the same topic get the same id, so that one encoded
+    /// notification serves them all.
     pub(crate) id: u128,
-    /// What it reports.
     pub(crate) topic: Topic,
-    /// The next block that it reports.
-    pub(crate) next: u64,
-    /// Index of the last log of that block that the client has already.
-    pub(crate) after_log: Option<u64>,
+    /// The next block to report.
+    pub(crate) next_height: u64,
+    /// Index of the last log in the block `next_height` that the client already has.
+    pub(crate) after_log_index: Option<u64>,
+    /// Charges the subscription to the memory budget for as long as it exists.
     _memory: Reserved,
 }
 
-/// The subscriptions of a connection, for the calls of one message.
+/// A handle on a connection's subscriptions, through which the calls of one message open and end
+/// them.
 #[derive(Clone, Default)]
 pub struct Subscriber {
-    ids: Arc<Mutex<BTreeSet<u128>>>,
-    /// Those that the message opened. They begin when its answer has been sent.
+    /// The ids of the connection's subscriptions, shared by the handles of all its messages.
+    active_ids: Arc<Mutex<BTreeSet<u128>>>,
+    /// The subscriptions that this message opened. They begin when its answer has been sent.
     opened: Arc<Mutex<Vec<Subscription>>>,
 }
 
 impl Subscriber {
-    /// The same connection, for the next message.
+    /// Returns a handle for the next message of the same connection.
     pub(crate) fn next_message(&self) -> Self {
         Self {
-            ids: Arc::clone(&self.ids),
+            active_ids: Arc::clone(&self.active_ids),
             opened: Arc::default(),
         }
     }
 
-    /// Returns whether a subscription has not been ended.
+    /// Returns whether the connection still has the subscription with this id.
     pub(crate) fn has(&self, id: u128) -> bool {
-        self.ids.lock().contains(&id)
+        self.active_ids.lock().contains(&id)
     }
 
-    /// Allocates an id. A connection's second subscription to a topic gets another one.
+    /// Allocates an id, which is derived from the topic. If the connection already has that id, it
+    /// is hashed again until it is unique.
     fn add(&self, salt: &[u8], topic: &Topic) -> Result<u128, RpcError> {
-        let mut ids = self.ids.lock();
+        let mut ids = self.active_ids.lock();
         if ids.len() >= MAX_SUBSCRIPTIONS {
             return Err(RpcError::limit(format!(
                 "limit exceeded: a connection can have {MAX_SUBSCRIPTIONS} subscriptions; end some, or open another connection"
             )));
         }
+
         let mut hash = keccak256([salt, &topic.canonical()].concat());
         loop {
             let id = U128::from_be_slice(&hash[..16]).to();
@@ -123,12 +131,12 @@ impl Subscriber {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct After {
     block_hash: HashParam,
-    /// Of logs; without it, the client has all logs of the block.
+    /// Only for subscriptions to logs. If it is absent, the client has all logs of the block.
     #[serde(default)]
     log_index: Option<Quantity>,
 }
 
-/// geth's error for connections that cannot be notified.
+/// Returns geth's error for connections that cannot be notified.
 fn unsupported() -> RpcError {
     RpcError::new(ErrorKind::MethodNotFound, "notifications not supported")
 }
@@ -165,7 +173,7 @@ fn read(params: &Params<'_>) -> Result<(Topic, Option<After>), RpcError> {
     })
 }
 
-/// Whether these are valid parameters of `eth_subscribe`; for fuzzers.
+/// Returns whether these are valid parameters of `eth_subscribe`; for fuzzers.
 #[doc(hidden)]
 pub fn is_valid(params: &Params<'_>) -> bool {
     read(params).is_ok()
@@ -180,7 +188,8 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// Subscriptions are charged to `memory`, and can resume up to `max_lag` blocks back.
+    /// Creates a service whose subscriptions are charged to `memory`, and can resume up to
+    /// `max_lag` blocks back.
     pub fn new(memory: Arc<AnswerBudget>, max_lag: u64) -> Self {
         Self {
             salt: random_bytes(),
@@ -201,25 +210,28 @@ impl Subscriptions {
     ) -> Result<S::Output, S::Error> {
         let subscriber = subscriber.ok_or_else(unsupported)?;
         let (topic, after) = read(params)?;
-        let bytes = match &topic {
-            Topic::Logs(query) => query.bytes(),
+
+        let query_bytes = match &topic {
+            Topic::Logs(query) => query.memory_bytes(),
             _ => 0,
         };
-        let memory = self.memory.hold(size_of::<Subscription>() + bytes)?;
-        let (next, after_log) = self.start(source, &topic, after).await?;
+        let memory = self.memory.hold(size_of::<Subscription>() + query_bytes)?;
+
+        let (next_height, after_log_index) = self.start_position(source, &topic, after).await?;
         let id = subscriber.add(&self.salt, &topic)?;
         subscriber.opened.lock().push(Subscription {
             id,
             topic,
-            next,
-            after_log,
+            next_height,
+            after_log_index,
             _memory: memory,
         });
         source.encode(&U128::from(id))
     }
 
-    /// Returns the first block to report, and the last of its logs that the client has.
-    async fn start<S: BlockSource>(
+    /// Returns the first block to report, and the index of the last log in that block that the
+    /// client already has.
+    async fn start_position<S: BlockSource>(
         &self,
         source: &S,
         topic: &Topic,
@@ -232,17 +244,24 @@ impl Subscriptions {
                 _ => (head + 1, None),
             });
         };
-        let known = source.find_block(after.block_hash.0).await?;
-        let height = known.ok_or_else(|| RpcError::server("unknown block".into()))?;
-        // The block may have become visible since the head was read.
-        let (age, most) = (head.saturating_sub(height), self.max_lag);
-        if age >= most {
+
+        let height = source
+            .find_block(after.block_hash.0)
+            .await?
+            .ok_or_else(|| RpcError::server("unknown block".into()))?;
+
+        // The subtraction saturates because the block may have become visible since the head was
+        // read.
+        let age = head.saturating_sub(height);
+        let max_lag = self.max_lag;
+        if age >= max_lag {
             let text = format!(
-                "limit exceeded: block {height} is {age} blocks old, and a subscription can begin {most} blocks back; \
+                "limit exceeded: block {height} is {age} blocks old, and a subscription can begin {max_lag} blocks back; \
                  ask for the events before that with eth_getLogs"
             );
             return Err(RpcError::limit(text).into());
         }
+
         Ok(match (topic, after.log_index) {
             (Topic::Logs(_), Some(Quantity(index))) => (height, Some(index)),
             _ => (height + 1, None),
@@ -261,8 +280,10 @@ pub fn unsubscribe<S: BlockSource>(
 ) -> Result<S::Output, S::Error> {
     let subscriber = subscriber.ok_or_else(unsupported)?;
     params.at_most(1)?;
+
+    // `Price` parses any 128-bit quantity, which is also the form of an id.
     let Price(id) = params.required(0)?;
-    if !subscriber.ids.lock().remove(&id) {
+    if !subscriber.active_ids.lock().remove(&id) {
         return Err(RpcError::server("subscription not found".into()).into());
     }
     source.encode(&true)

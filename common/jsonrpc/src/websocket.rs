@@ -5,9 +5,12 @@
 //! event source ─▶ feed (encoded once, shared) ─▶ publisher ────────────────────┴▶ writer
 //! ```
 //!
-//! One writer sends answers and notifications in turn, so a subscription starts after the answer with its id. Calls end
-//! when the client is gone. A client that falls too far behind the head or ignores a ping is disconnected with a reason.
-//! So is one whose token is revoked, or no longer allows the subscriptions that it has.
+//! One writer sends answers and notifications in turn, so a subscription starts after the answer
+//! that carries its id. Calls end when the client is gone.
+//!
+//! A client is disconnected, with a reason, if it falls too far behind the head or ignores a ping,
+//! or if its token is revoked or stops allowing its subscriptions.
+//!
 //! An idle connection holds one buffer of 4 KiB, so that thousands fit into a small process.
 
 mod message;
@@ -47,11 +50,13 @@ use crate::{answers::AnswerBudget, feed::Feed, source::EventSource, subscription
 
 /// Default time between two pings.
 pub const PING_INTERVAL: Duration = Duration::from_secs(30);
-/// Calls of one connection at a time. Each may hold an answer whose first kilobytes are outside of the budget.
+/// Limit on a connection's concurrent calls. Each may hold an answer whose first kilobytes are
+/// exempt from the memory budget.
 const MAX_CALLS: usize = 4;
 /// Buffer that joins small frames into one packet. It exists only during a write.
 const WRITE_BUFFER_BYTES: usize = 4 << 10;
-/// Time to finish a write after the token is withdrawn. A client that reads slowly could otherwise prolong it for ever.
+/// Time to finish a write after the token is withdrawn. A client that reads slowly could otherwise
+/// prolong the write for ever.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The server behind one connection.
@@ -59,7 +64,7 @@ pub trait Backend: EventSource + Clone + Send + 'static {
     /// Returns the rights of the token that opened the connection.
     fn grant(&self) -> &Grant;
 
-    /// Answers a message; `None` when it held only notifications.
+    /// Answers a message. Returns `None` if it held only JSON-RPC notifications (calls without id).
     fn answer(
         &self,
         body: Bytes,
@@ -115,9 +120,10 @@ impl SocketServer {
             backend,
             connection,
             subscriber: Subscriber::default(),
-            heard: AtomicBool::new(true),
-            calls: Arc::new(Semaphore::new(MAX_CALLS)),
+            has_input_since_ping: AtomicBool::new(true),
+            call_permits: Arc::new(Semaphore::new(MAX_CALLS)),
         };
+
         let (sender, outgoing) = mpsc::channel(1);
         let stop = tokio::select! {
             () = session.read(reader, sender) => Stop::Broken,
@@ -132,11 +138,13 @@ enum Outgoing<T> {
     /// An answer, and the subscriptions that start after it.
     Answer(Message, Subscriber),
     Notifications(Wakeup<T>),
+    /// An encoded ping or pong frame.
     Control(Vec<u8>),
     End(End),
 }
 
-/// Boxed, because each connection's channel allocates room for dozens.
+/// An item in the writer's channel. It is boxed because each connection's channel allocates room
+/// for dozens of items.
 type Queued<B> = Box<Outgoing<<B as EventSource>::Transaction>>;
 
 /// One connection.
@@ -146,12 +154,15 @@ struct Session<'a, B> {
     connection: &'a Connection,
     subscriber: Subscriber,
     /// Whether the client sent anything since the last ping.
-    heard: AtomicBool,
-    calls: Arc<Semaphore>,
+    has_input_since_ping: AtomicBool,
+    call_permits: Arc<Semaphore>,
 }
 
 impl<B: Backend> Session<'_, B> {
-    /// Never returns: the writer ends the connection, between two frames.
+    /// Reads the client's messages, and spawns a task to answer each.
+    ///
+    /// Never returns. It asks the writer to end the connection instead, so that the connection ends
+    /// between two frames.
     async fn read(
         &self,
         reader: &mut MessageReader<ReadHalf<Stream>>,
@@ -159,19 +170,28 @@ impl<B: Backend> Session<'_, B> {
     ) {
         let config = &self.server.config;
         let mut calls = JoinSet::new();
+
         let end = loop {
-            let permit = Arc::clone(&self.calls).acquire_owned().await;
-            let permit = permit.expect("the semaphore is never closed");
+            // Read nothing while the connection has the maximum number of calls in progress.
+            let permit = Arc::clone(&self.call_permits)
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed");
             let received = reader
                 .next(&config.bodies, config.max_body_bytes, config.body_timeout)
                 .await;
-            self.heard.store(true, Ordering::Relaxed);
+            self.has_input_since_ping.store(true, Ordering::Relaxed);
+
+            // Remove finished tasks, so that the set does not grow.
             while calls.try_join_next().is_some() {}
+
             match received {
                 Ok(Received::Message(body)) => {
-                    let (backend, sender) = (self.backend.clone(), sender.clone());
-                    let (subscriber, busy) =
-                        (self.subscriber.next_message(), self.connection.busy());
+                    let backend = self.backend.clone();
+                    let sender = sender.clone();
+                    let subscriber = self.subscriber.next_message();
+                    let busy_guard = self.connection.busy();
+
                     let answering = async move {
                         let body = Bytes::from_owner(body);
                         if let Some(answer) = backend.answer(body, subscriber.clone()).await {
@@ -179,7 +199,7 @@ impl<B: Backend> Session<'_, B> {
                                 .send(Outgoing::Answer(answer, subscriber).into())
                                 .await;
                         }
-                        drop((busy, permit));
+                        drop((busy_guard, permit));
                     };
                     calls.spawn(answering.in_current_span());
                 }
@@ -192,10 +212,12 @@ impl<B: Backend> Session<'_, B> {
                 Err(error) => break End::from(error),
             }
         };
+
         let _ = sender.send(Outgoing::End(end).into()).await;
         std::future::pending::<()>().await;
     }
 
+    /// Writes answers, notifications and pings. Returns why the connection must end.
     async fn write(
         &self,
         stream: &mut WriteHalf<Stream>,
@@ -211,12 +233,14 @@ impl<B: Backend> Session<'_, B> {
         );
         let mut ping = interval_at(Instant::now() + config.ping_interval, config.ping_interval);
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut busy = None;
+        let mut busy_guard = None;
         let grant = self.backend.grant();
+
         loop {
-            let needed = publisher.is_active().then_some("eth_subscribe");
+            // While the connection has subscriptions, its token must still allow them.
+            let required_method = publisher.is_active().then_some("eth_subscribe");
             let next = tokio::select! {
-                () = grant.withdrawn(needed) => {
+                () = grant.withdrawn(required_method) => {
                     return End::new(CloseCode::Policy, "the token has expired, was revoked, or may no longer subscribe").into();
                 }
                 () = config.closing.cancelled() => {
@@ -224,35 +248,40 @@ impl<B: Backend> Session<'_, B> {
                 }
                 Some(next) = queue.recv() => *next,
                 wakeup = publisher.wait() => Outgoing::Notifications(wakeup),
-                _ = ping.tick() => match is_there(&self.heard, &self.calls) {
-                    true => Outgoing::Control(control_frame(&ControlFrame::Ping)),
-                    false => return End::new(CloseCode::Policy, "no answer to a ping").into(),
-                },
+                _ = ping.tick() => {
+                    if !is_there(&self.has_input_since_ping, &self.call_permits) {
+                        return End::new(CloseCode::Policy, "no answer to a ping").into();
+                    }
+                    Outgoing::Control(control_frame(&ControlFrame::Ping))
+                }
             };
-            // Boxed, so that idle connections do not carry this large future.
+
+            // Box this large future, so that idle connections do not carry it.
             let sending = Box::pin(send(next, &mut publisher, stream));
             let sent = tokio::select! {
                 biased;
                 sent = sending => sent,
-                () = cut_off(grant, needed) => Err(Stop::Broken),
+                () = withdrawal_deadline(grant, required_method) => Err(Stop::Broken),
             };
             if let Err(stop) = sent {
                 return stop;
             }
-            // A connection with subscriptions is not evicted as idle.
-            busy = publisher
+
+            // Mark a connection with subscriptions as busy, so that it is not evicted as idle.
+            busy_guard = publisher
                 .is_active()
-                .then(|| busy.unwrap_or_else(|| self.connection.busy()));
+                .then(|| busy_guard.unwrap_or_else(|| self.connection.busy()));
         }
     }
 }
 
-/// Waits until a write in progress must be abandoned.
-async fn cut_off(grant: &Grant, needed: Option<&str>) {
-    grant.withdrawn(needed).await;
+/// Waits until the token has been withdrawn for so long that a write in progress must be abandoned.
+async fn withdrawal_deadline(grant: &Grant, required_method: Option<&str>) {
+    grant.withdrawn(required_method).await;
     sleep(WITHDRAWAL_TIMEOUT).await;
 }
 
+/// Writes one item of the writer's work to the socket, and flushes it.
 async fn send<S: EventSource>(
     next: Outgoing<S::Transaction>,
     publisher: &mut Publisher<'_, S>,
@@ -262,10 +291,12 @@ async fn send<S: EventSource>(
     let written = async {
         match next {
             Outgoing::Answer(message, subscriber) => {
-                // Before the client learns the id, so that it misses none of its own transactions.
+                // Start new subscriptions before the client learns their ids, so that it misses
+                // none of the transactions that it then sends.
                 publisher.update(subscriber.take_opened()).await;
                 message.write(&mut out).await?;
-                // A streamed batch runs while it is written.
+
+                // A streamed batch runs while it is written, so it may have opened more.
                 publisher.update(subscriber.take_opened()).await;
                 Ok(())
             }
@@ -275,6 +306,7 @@ async fn send<S: EventSource>(
         }
     }
     .await;
+
     if !matches!(written, Err(Stop::Broken)) {
         out.flush().await?;
     }

@@ -1,8 +1,9 @@
 //! The genesis that a registry forms from a large template.
 //!
-//! In the canonical form the accounts come first, and they do not depend on the validators. So `stage` of
-//! `axolotl-storage` writes them when the registry starts, and [`complete`] only appends the other fields once the
-//! genesis is in the store. It can be repeated after a crash.
+//! In the canonical form of a genesis the accounts come first, and they do not depend on the
+//! validators. So `stage` in `axolotl-storage` writes the accounts to a file when the registry
+//! starts. Once the genesis is in the store, [`complete`] only has to append the other fields. That
+//! step can be repeated after a crash.
 
 use std::{
     fs::{self, File},
@@ -21,53 +22,65 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Funds, GenesisSummary};
 
-/// Name of the file with a genesis that has too many accounts for the store, in the registry's directory.
+/// Name of the file, in the registry's directory, that holds a genesis with too many accounts for
+/// the store.
 pub const GENESIS_FILE: &str = "genesis.json";
-/// Name of the file with what a node that joins must know of such a genesis.
+/// Name of the file with the [`GenesisSummary`], which is what a joining node needs of the genesis.
 pub const SUMMARY_FILE: &str = "genesis.summary.json";
-/// Name of the file with the text up to the end of the accounts.
+/// Name of the file with the staged text: the genesis up to the end of its accounts.
 pub const TEXT: &str = "genesis.staged";
-/// Name of the file with a [`StagedAccounts`]; it exists only beside a complete text.
+/// Name of the file with a [`StagedAccounts`]. It exists only once [`TEXT`] is fully written.
 pub const RECORD: &str = "genesis.staged.json";
-/// Largest [`RECORD`] that is read, bytes: far above its few hashes and numbers.
+/// Size limit for reading [`RECORD`], far above what its few hashes and numbers take.
 const MAX_RECORD_BYTES: u64 = 2 << 20;
 
-/// What follows from the staged text.
+/// The values that were computed from the staged accounts.
 #[derive(Serialize, Deserialize)]
 pub struct StagedAccounts {
-    /// The text up to the end of the accounts.
+    /// The length and hash state of the text up to the end of the accounts.
     pub text: HashedPrefix,
     /// Root of the state of block 0.
     pub state_root: Hash,
-    /// The accounts in sum.
+    /// Totals over the accounts.
     pub funds: Funds,
 }
 
-/// Writes [`GENESIS_FILE`] and [`SUMMARY_FILE`] if the genesis was formed from the staged accounts, and removes what was
-/// staged in any case.
+/// Writes [`GENESIS_FILE`] and [`SUMMARY_FILE`] if the genesis was formed from the staged accounts.
+/// Removes the staged files in any case.
 ///
 /// # Errors
 /// When the disk fails.
 pub fn complete(directory: &Path, genesis: &GenesisDocument) -> Result<(), FileError> {
-    let (text, record) = (directory.join(TEXT), directory.join(RECORD));
-    let staged = read_if_there(&record, MAX_RECORD_BYTES)?;
-    let staged = staged.and_then(|bytes| serde_json::from_slice::<StagedAccounts>(&bytes).ok());
-    if let Some(staged) = staged.filter(|_| text.exists())
-        && let Some(end) = text_after_accounts(genesis.value())
-        && staged.text.hash_with(end.as_bytes()) == Some(genesis.hash())
+    let text_path = directory.join(TEXT);
+    let record_path = directory.join(RECORD);
+    let staged = read_if_there(&record_path, MAX_RECORD_BYTES)?
+        .and_then(|bytes| serde_json::from_slice::<StagedAccounts>(&bytes).ok());
+
+    // The staged text belongs to this genesis if appending the other fields gives the genesis hash.
+    if let Some(staged) = staged
+        && text_path.exists()
+        && let Some(suffix) = text_after_accounts(genesis.value())
+        && staged.text.hash_with(suffix.as_bytes()) == Some(genesis.hash())
     {
-        let file = File::options().write(true).open(&text).at("open", &text)?;
-        file.write_all_at(end.as_bytes(), staged.text.length())
+        // Write at a fixed offset, so that a repetition after a crash does not append twice.
+        let file = File::options()
+            .write(true)
+            .open(&text_path)
+            .at("open", &text_path)?;
+        file.write_all_at(suffix.as_bytes(), staged.text.length())
             .and_then(|()| file.sync_all())
-            .at("write", &text)?;
+            .at("write", &text_path)?;
+
         let state_root = B256::from(staged.state_root.0);
-        let summary = GenesisSummary::new(genesis, state_root, staged.funds, staged.text);
-        let summary = summary.expect("its accounts come first");
-        let summary = serde_json::to_vec(&summary).expect("its fields have text for names");
-        write_atomic(&directory.join(SUMMARY_FILE), &summary)?;
-        fs::rename(&text, directory.join(GENESIS_FILE)).at("rename", &text)?;
+        let summary = GenesisSummary::new(genesis, state_root, staged.funds, staged.text)
+            .expect("its accounts come first");
+        let summary_json = serde_json::to_vec(&summary).expect("its fields have text for names");
+        write_atomic(&directory.join(SUMMARY_FILE), &summary_json)?;
+
+        fs::rename(&text_path, directory.join(GENESIS_FILE)).at("rename", &text_path)?;
         sync_dir(directory)?;
     }
-    remove_if_there(&record)?;
-    remove_if_there(&text).map(drop)
+
+    remove_if_there(&record_path)?;
+    remove_if_there(&text_path).map(drop)
 }

@@ -1,8 +1,10 @@
-//! What a node must know of a genesis to follow its chain: all but the accounts, which may take gigabytes.
+//! What a node needs of a genesis to follow its chain: everything but the accounts, which may take
+//! gigabytes.
 //!
-//! In the canonical form of a document the accounts come first. So the hash of the document is enough to check that the other
-//! fields are those at its end ([`HashedPrefix`]). The root of the state follows from the accounts alone: the first block shows whether it
-//! is right.
+//! In the canonical form of a genesis document the accounts come first. A [`HashedPrefix`] stands
+//! in for that part of the text, so the other fields can be checked against the document's hash
+//! without the accounts. The state root depends on the accounts alone, and the first block shows
+//! whether it is right.
 
 use alloy_primitives::{B256, U256};
 use axolotl_common::{
@@ -13,10 +15,10 @@ use axolotl_common::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The accounts of a genesis, in sum.
+/// Totals over the accounts of a genesis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Funds {
-    /// Accounts with a balance.
+    /// Number of accounts with a balance.
     pub accounts: usize,
     /// Sum of all balances, wei.
     pub wei: U256,
@@ -33,16 +35,16 @@ pub struct GenesisSummary {
     hash: Hash,
     /// Root of the state of block 0.
     state_root: Hash,
-    /// The accounts in sum, for messages only.
+    /// Totals over the accounts, used only in messages.
     funds: Funds,
-    /// The text of the document up to the end of the accounts.
+    /// The length and hash state of the document's text up to the end of the accounts.
     accounts: HashedPrefix,
 }
 
-/// Why a summary is not that of a genesis.
+/// Why a summary is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SummaryFault {
-    /// The document with this hash has other fields.
+    /// The summary's fields differ from those of the document with this hash.
     #[error("the genesis {0} has other fields")]
     OtherFields(Hash),
     /// The chain id or the `axolotl` object is missing or wrong.
@@ -51,8 +53,8 @@ pub enum SummaryFault {
 }
 
 impl GenesisSummary {
-    /// Makes the summary of a document whose text starts with `accounts`; `None` if it has fields that come before
-    /// the accounts.
+    /// Creates the summary of a document whose text starts with `accounts`. Returns `None` if the
+    /// document has fields that come before the accounts.
     pub fn new(
         document: &GenesisDocument,
         state_root: B256,
@@ -69,7 +71,8 @@ impl GenesisSummary {
         })
     }
 
-    /// Reads a genesis document, or the summary that stands for one with many accounts.
+    /// Parses either a genesis document or a summary. For a summary, returns the document without
+    /// its accounts, and the summary itself.
     ///
     /// # Errors
     /// When the text is neither.
@@ -80,36 +83,37 @@ impl GenesisSummary {
         }
     }
 
-    /// Hash of the whole document.
+    /// Returns the hash of the whole document.
     pub fn hash(&self) -> Hash {
         self.hash
     }
 
-    /// Root of the state of block 0.
+    /// Returns the state root of block 0.
     pub fn state_root(&self) -> B256 {
         B256::from(self.state_root.0)
     }
 
-    /// Returns the accounts in sum.
+    /// Returns the totals over the accounts.
     pub fn funds(&self) -> Funds {
         self.funds
     }
 
-    /// Returns what stands for the text up to the end of the accounts.
+    /// Returns the length and hash state of the text up to the end of the accounts.
     pub fn accounts(&self) -> &HashedPrefix {
         &self.accounts
     }
 
-    /// Checks that the fields belong to the hash, and that they are those of a genesis.
+    /// Verifies the summary, and returns the document without its accounts.
     ///
     /// # Errors
-    /// When they are not.
+    /// When the fields do not match the hash, or do not form a valid genesis.
     pub fn check(&self) -> Result<GenesisDocument, SummaryFault> {
-        let end = text_after_accounts(&self.document);
-        let found = end.and_then(|end| self.accounts.hash_with(end.as_bytes()));
-        if found != Some(self.hash) {
+        let computed_hash = text_after_accounts(&self.document)
+            .and_then(|suffix| self.accounts.hash_with(suffix.as_bytes()));
+        if computed_hash != Some(self.hash) {
             return Err(SummaryFault::OtherFields(self.hash));
         }
+
         let document = self.document.clone();
         Ok(GenesisDocument::without_alloc(document, self.hash)?)
     }

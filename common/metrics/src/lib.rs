@@ -1,10 +1,11 @@
-//! Declares metrics as it registers them.
+//! Registers metrics, and keeps a declaration of each.
 //!
-//! Each part of a program has a function that passes its metrics to a [`Catalog`]: name, labels and help text stand there
-//! and nowhere else. `docs/metrics.md`, the alerts and the boards are compared with what the functions declare.
+//! Each part of a program has a function that passes its metrics to a [`Catalog`]. That function is
+//! the only place that defines their names, labels and help texts. Tests compare `docs/metrics.md`,
+//! the alerts and the dashboards with the declarations.
 //!
-//! Names follow Prometheus' conventions: the prefix `axolotl_`, base units, `_total` for counters. Values of labels come
-//! from enums, from tables of methods, or from lists that the protocol bounds.
+//! Names follow Prometheus' conventions: the prefix `axolotl_`, base units, `_total` for counters.
+//! Label values come from enums, from tables of methods, or from lists that the protocol bounds.
 
 pub mod spans;
 
@@ -18,9 +19,11 @@ use prometheus_client::registry::{Metric, Registry};
 /// Prefix of every metric.
 pub const PREFIX: &str = "axolotl_";
 
-/// Buckets for calls, executions and writes: from a cached answer to the time limit of a call, seconds.
+/// Histogram buckets for calls, executions and writes, in seconds. They range from a cached answer
+/// to the time limit of a call.
 pub const CALL_BUCKETS: [f64; 10] = [0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
-/// Buckets for replacements and recoveries, which start processes and fetch blocks, seconds.
+/// Histogram buckets, in seconds, for replacements and recoveries, which start processes and fetch
+/// blocks.
 pub const HEALING_BUCKETS: [f64; 10] =
     [1.0, 2.5, 5.0, 10.0, 20.0, 40.0, 60.0, 120.0, 600.0, 3_600.0];
 
@@ -126,12 +129,13 @@ impl<'a> Catalog<'a> {
         help: &'static str,
         metric: impl Metric,
     ) {
-        let registered = match metric_type {
-            // The library appends the ending by itself.
+        let registered_name = match metric_type {
+            // `prometheus_client` appends `_total` itself.
             MetricType::Counter => name.strip_suffix("_total").unwrap_or(name),
             MetricType::Gauge | MetricType::Histogram => name,
         };
-        self.registry.register(registered, help, metric);
+        self.registry.register(registered_name, help, metric);
+
         self.declared.push(Declaration {
             name,
             metric_type,
@@ -154,14 +158,19 @@ pub fn declarations(declare: impl FnOnce(&mut Catalog<'_>)) -> Vec<Declaration> 
     catalog.declared()
 }
 
-/// Returns a Markdown table of metrics, by name.
+/// Returns a Markdown table of metrics, sorted by name.
 pub fn table(declared: &[Declaration]) -> String {
     let mut sorted: Vec<&Declaration> = declared.iter().collect();
     sorted.sort_by_key(|declaration| declaration.name);
+
     let mut text = "| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n".to_owned();
     for metric in sorted {
-        let labels = metric.labels.iter().map(|label| format!("`{label}`"));
-        let labels = labels.collect::<Vec<_>>().join(", ");
+        let labels = metric
+            .labels
+            .iter()
+            .map(|label| format!("`{label}`"))
+            .collect::<Vec<_>>()
+            .join(", ");
         writeln!(
             text,
             "| `{}` | {} | {labels} | {} |",
@@ -172,20 +181,26 @@ pub fn table(declared: &[Declaration]) -> String {
     text
 }
 
-/// Returns the time series of ours in the text of a scrape that nothing declares, or that have other labels.
+/// Returns the lines of a scrape that start with [`PREFIX`], but whose metric is not declared or is
+/// declared with other labels.
 pub fn undeclared(declared: &[Declaration], scraped: &str) -> Vec<String> {
-    let ours = scraped.lines().filter(|line| line.starts_with(PREFIX));
-    let is_declared = |line: &&str| {
+    let is_declared = |line: &str| {
         let name = line.split(['{', ' ']).next().unwrap_or_default();
-        let metric = declared.iter().find(|metric| metric.has_series(name));
-        metric.is_some_and(|metric| labels(line).eq(metric.labels.iter().copied()))
+        declared
+            .iter()
+            .find(|metric| metric.has_series(name))
+            .is_some_and(|metric| label_names(line).eq(metric.labels.iter().copied()))
     };
-    let unknown = ours.filter(|line| !is_declared(line));
-    unknown.map(str::to_owned).collect()
+
+    scraped
+        .lines()
+        .filter(|line| line.starts_with(PREFIX) && !is_declared(line))
+        .map(str::to_owned)
+        .collect()
 }
 
-/// Returns the names of the labels of a time series, without that of a histogram's bucket.
-fn labels(line: &str) -> impl Iterator<Item = &str> {
+/// Returns the label names in a line of a scrape, except `le`, which names a histogram's bucket.
+fn label_names(line: &str) -> impl Iterator<Item = &str> {
     let mut rest = line.split_once('{').map_or("", |(_, rest)| rest);
     let names = std::iter::from_fn(move || {
         let (name, value) = rest.split_once("=\"")?;
@@ -196,17 +211,19 @@ fn labels(line: &str) -> impl Iterator<Item = &str> {
     names.filter(|name| *name != "le")
 }
 
-/// Returns the declarations that break a convention of Prometheus or of this repository, with the fault.
+/// Returns a message for each violation of a convention of Prometheus or of this repository.
 pub fn faults(declared: &[Declaration]) -> Vec<String> {
     let mut names = BTreeSet::new();
     let mut faults = Vec::new();
     for metric in declared {
-        let (name, is_counter) = (metric.name, metric.metric_type == MetricType::Counter);
+        let name = metric.name;
+        let is_counter = metric.metric_type == MetricType::Counter;
         let mut check = |holds: bool, fault: &str| {
             if !holds {
                 faults.push(format!("{name}: {fault}"));
             }
         };
+
         check(names.insert(name), "declared twice");
         check(name.starts_with(PREFIX), "lacks the prefix axolotl_");
         check(

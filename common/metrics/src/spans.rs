@@ -1,8 +1,9 @@
-//! Spans: how long a transaction was in each part of a node, and each step of a node that joins, for a collector of traces.
+//! Collects spans for a trace collector: how long a transaction spent in each part of a node, and
+//! how long each step of a joining node took.
 //!
-//! Which transactions are traced follows from their hashes, so all nodes choose the same ones without agreeing on anything. The
-//! parts of a node add spans here and never wait; what sends them takes them in batches, and what it cannot send in time is
-//! dropped and counted.
+//! A transaction's hash decides whether it is traced, so all nodes sample the same transactions
+//! without coordination. The parts of a node add spans here and never wait. The exporter takes the
+//! spans in batches, and spans that it cannot send in time are dropped and counted.
 
 use std::{
     collections::BTreeMap,
@@ -15,24 +16,25 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::Catalog;
 
-/// Spans that may wait to be sent: four seconds of 1,000 transfers a second, 1.5 MB.
-const MAX_WAITING: usize = 16_384;
-/// Traced transactions whose arrival is remembered until a block includes them: a little less than a full pool.
-const MAX_ARRIVED: usize = 16_384;
+/// Limit on the spans that wait for export: four seconds at 1,000 transfers a second, or 1.5 MB.
+const MAX_QUEUED_SPANS: usize = 16_384;
+/// Limit on the traced transactions whose arrival time is remembered until a block includes them.
+/// It is a little less than a full pool.
+const MAX_POOL_ARRIVALS: usize = 16_384;
 
 /// Hash of a transaction.
 pub type TxHash = [u8; 32];
 
-/// A part of a transaction's way through a node, or of a node's way to a vote.
+/// A stage of a transaction in a node, or of a joining node until it votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// The call by which a client handed it in; on one node only.
+    /// The call in which a client submitted the transaction. Only one node has this span.
     Rpc,
     /// Waiting in the pool.
     Pool,
     /// This node built the block.
     Proposal,
-    /// This node executed the block of another one.
+    /// This node executed a block that another node built.
     Execution,
     /// From the executed block to its durable commit: the votes, and the disk.
     Commit,
@@ -40,7 +42,8 @@ pub enum Stage {
     Join,
     /// The runtime starts the node.
     Runtime,
-    /// From the start of the node's process until it knows its chain: registration, and replay of blocks.
+    /// From the start of the node's process until it knows its chain: registration, and replay of
+    /// blocks.
     Registration,
     /// The node copies the state, and fetches blocks.
     CatchUp,
@@ -68,12 +71,12 @@ impl Stage {
         }
     }
 
-    /// Whether the other spans of the trace belong to this one.
+    /// Returns whether this stage is the root span of its trace.
     pub const fn is_first(self) -> bool {
         matches!(self, Self::Rpc | Self::Join)
     }
 
-    /// Whether the span is of a transaction.
+    /// Returns whether this is a stage of a transaction, and not of a joining node.
     pub const fn is_of_transaction(self) -> bool {
         matches!(
             self,
@@ -82,17 +85,18 @@ impl Stage {
     }
 }
 
-/// Time that a transaction, or a node that joins, spent in a part of its way.
+/// The time that a transaction or a joining node spent in one stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Hash of the transaction, or of what names the join. Its first 16 bytes are the trace id, and the next 8 the id of the
-    /// [first](Stage::is_first) span: so processes add to one trace without any message about it.
+    /// Hash of the transaction, or a hash that identifies the join. Its first 16 bytes are the
+    /// trace id, and the next 8 are the id of the [root span](Stage::is_first). Processes can
+    /// therefore add to one trace without exchanging ids.
     pub trace: TxHash,
-    /// The part.
+    /// The stage that the span measures.
     pub stage: Stage,
-    /// Begin.
+    /// When the stage started.
     pub start: SystemTime,
-    /// End.
+    /// When the stage ended.
     pub end: SystemTime,
     /// Further attributes, by name.
     pub attributes: Vec<(&'static str, String)>,
@@ -101,23 +105,23 @@ pub struct Span {
 /// When a node worked on a block.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockTimes {
-    /// It began to build or to execute the block.
+    /// When the node started to build or to execute the block.
     pub began: Instant,
-    /// The block was executed.
+    /// When the execution of the block ended.
     pub executed: Instant,
-    /// Whether this node built it.
+    /// Whether this node built the block.
     pub is_own: bool,
 }
 
 #[derive(Debug)]
 struct Inner {
-    /// Transactions are traced whose hash has no greater number at this place.
-    most: u64,
-    waiting: Mutex<Vec<Span>>,
-    arrived: Mutex<BTreeMap<TxHash, Instant>>,
+    /// A transaction is traced if bytes 8 to 15 of its hash, as a number, do not exceed this value.
+    sampling_threshold: u64,
+    queued_spans: Mutex<Vec<Span>>,
+    pool_arrivals: Mutex<BTreeMap<TxHash, Instant>>,
 }
 
-/// Collects spans, or does nothing where no traces are wanted. Clones share them.
+/// Collects spans, or does nothing if tracing is off, as it is by default. Clones share the spans.
 #[derive(Clone, Debug, Default)]
 pub struct Spans {
     inner: Option<Arc<Inner>>,
@@ -125,28 +129,28 @@ pub struct Spans {
     dropped: Counter,
 }
 
-/// Returns the time of the wall clock at an earlier moment.
-fn on_wall(at: Instant) -> SystemTime {
+/// Converts a past instant to wall-clock time.
+fn to_wall_clock(instant: Instant) -> SystemTime {
     let now = SystemTime::now();
-    now.checked_sub(at.elapsed()).unwrap_or(now)
+    now.checked_sub(instant.elapsed()).unwrap_or(now)
 }
 
 impl Inner {
-    fn traces(&self, transaction: &TxHash) -> bool {
-        // As OpenTelemetry's TraceIdRatioBased does, by the lower half of the trace id.
-        let mut low = [0; 8];
-        low.copy_from_slice(&transaction[8..16]);
-        u64::from_be_bytes(low) <= self.most
+    fn is_sampled(&self, transaction: &TxHash) -> bool {
+        // Sample by the lower half of the trace id, as OpenTelemetry's TraceIdRatioBased does.
+        let mut lower_half = [0; 8];
+        lower_half.copy_from_slice(&transaction[8..16]);
+        u64::from_be_bytes(lower_half) <= self.sampling_threshold
     }
 }
 
 impl Spans {
-    /// Collects spans of this share of the transactions, from 0 to 1.
+    /// Creates a collector that traces this share of the transactions, from 0 to 1.
     pub fn new(share: f64) -> Self {
         let inner = Inner {
-            most: (share * u64::MAX as f64) as u64,
-            waiting: Mutex::default(),
-            arrived: Mutex::default(),
+            sampling_threshold: (share * u64::MAX as f64) as u64,
+            queued_spans: Mutex::default(),
+            pool_arrivals: Mutex::default(),
         };
         Self {
             inner: Some(Arc::new(inner)),
@@ -154,57 +158,62 @@ impl Spans {
         }
     }
 
-    fn of(&self, transaction: &TxHash) -> Option<&Inner> {
+    /// Returns the shared state if tracing is on and the transaction is sampled.
+    fn inner_if_sampled(&self, transaction: &TxHash) -> Option<&Inner> {
         let inner = self.inner.as_deref()?;
-        inner.traces(transaction).then_some(inner)
+        inner.is_sampled(transaction).then_some(inner)
     }
 
-    /// Adds a span that ends now.
+    /// Adds a span that ends now, if the transaction is sampled.
     pub fn add(&self, transaction: TxHash, stage: Stage, start: Instant) {
         self.add_until(transaction, stage, start, Instant::now());
     }
 
     fn add_until(&self, transaction: TxHash, stage: Stage, start: Instant, end: Instant) {
-        if self.of(&transaction).is_some() {
-            // The wall clock is read once: two readings may put the end before the start.
-            let began = on_wall(start);
+        if self.inner_if_sampled(&transaction).is_some() {
+            // Read the wall clock only once: two readings may put the end before the start.
+            let wall_start = to_wall_clock(start);
             self.push(Span {
                 trace: transaction,
                 stage,
-                start: began,
-                end: began + end.saturating_duration_since(start),
+                start: wall_start,
+                end: wall_start + end.saturating_duration_since(start),
                 attributes: Vec::new(),
             });
         }
     }
 
-    /// Adds a span, whatever share of the transactions is wanted.
+    /// Adds a span regardless of sampling. Drops it if the queue is full.
     pub fn push(&self, span: Span) {
         let Some(inner) = &self.inner else {
             return;
         };
-        let mut waiting = inner.waiting.lock();
-        if waiting.len() >= MAX_WAITING {
+
+        let mut queue = inner.queued_spans.lock();
+        if queue.len() >= MAX_QUEUED_SPANS {
             self.dropped.inc();
         } else {
-            waiting.push(span);
+            queue.push(span);
         }
     }
 
-    /// Notes that a transaction is in the pool now.
+    /// Records that a transaction has just entered the pool.
     pub fn pooled(&self, transaction: TxHash) {
-        if let Some(inner) = self.of(&transaction) {
-            let mut arrived = inner.arrived.lock();
-            if arrived.len() >= MAX_ARRIVED {
-                // Any: those that no block includes must not fill it for ever.
-                arrived.pop_first();
+        if let Some(inner) = self.inner_if_sampled(&transaction) {
+            let mut arrivals = inner.pool_arrivals.lock();
+            if arrivals.len() >= MAX_POOL_ARRIVALS {
+                // Evict an arbitrary entry. Otherwise transactions that no block includes would
+                // fill the map for ever.
+                arrivals.pop_first();
             }
-            arrived.entry(transaction).or_insert_with(Instant::now);
+            arrivals.entry(transaction).or_insert_with(Instant::now);
         }
     }
 
-    /// Adds the spans of a block's transactions, which is committed now. `times` is `None` for a block that this node did not
-    /// execute before it was decided; the commit then began at `began`.
+    /// Adds the spans for the transactions of a block that has just been committed.
+    ///
+    /// `times` is `None` if this node did not execute the block before it was decided. The commit
+    /// span then starts at `began`.
     pub fn committed(
         &self,
         transactions: impl IntoIterator<Item = TxHash>,
@@ -214,45 +223,53 @@ impl Spans {
         let Some(inner) = &self.inner else {
             return;
         };
+
         let now = Instant::now();
-        let (included, executed) = times.map_or((began, began), |t| (t.began, t.executed));
+        let included_at = times.map_or(began, |times| times.began);
+        let executed_at = times.map_or(began, |times| times.executed);
+
         for transaction in transactions {
-            if !inner.traces(&transaction) {
+            if !inner.is_sampled(&transaction) {
                 continue;
             }
-            let arrived = inner.arrived.lock().remove(&transaction);
-            if let Some(arrived) = arrived {
-                // It may have come after the block that includes it.
-                let end = included.max(arrived);
-                self.add_until(transaction, Stage::Pool, arrived, end);
+
+            let arrived_at = inner.pool_arrivals.lock().remove(&transaction);
+            if let Some(arrived_at) = arrived_at {
+                // The transaction may have reached the pool after the block that includes it.
+                let end = included_at.max(arrived_at);
+                self.add_until(transaction, Stage::Pool, arrived_at, end);
             }
+
             if let Some(times) = times {
-                let stage = match times.is_own {
-                    true => Stage::Proposal,
-                    false => Stage::Execution,
+                let stage = if times.is_own {
+                    Stage::Proposal
+                } else {
+                    Stage::Execution
                 };
-                self.add_until(transaction, stage, included, executed);
+                self.add_until(transaction, stage, included_at, executed_at);
             }
-            self.add_until(transaction, Stage::Commit, executed, now);
+
+            self.add_until(transaction, Stage::Commit, executed_at, now);
         }
     }
 
-    /// Takes the spans that wait, the oldest first, at most so many.
-    pub fn take(&self, most: usize) -> Vec<Span> {
+    /// Takes up to `max_spans` spans from the queue, the oldest first.
+    pub fn take(&self, max_spans: usize) -> Vec<Span> {
         let Some(inner) = &self.inner else {
             return Vec::new();
         };
-        let mut waiting = inner.waiting.lock();
-        let count = most.min(waiting.len());
-        waiting.drain(..count).collect()
+
+        let mut queue = inner.queued_spans.lock();
+        let count = max_spans.min(queue.len());
+        queue.drain(..count).collect()
     }
 
-    /// Counts spans that a collector took.
+    /// Counts spans that the trace collector accepted.
     pub fn sent(&self, count: usize) {
         self.sent.inc_by(count as u64);
     }
 
-    /// Counts spans that no collector took.
+    /// Counts spans that could not be delivered to the trace collector.
     pub fn lost(&self, count: usize) {
         self.dropped.inc_by(count as u64);
     }

@@ -4,8 +4,9 @@
 //! {"rule":"qbft","header":{…},"transactions":[…],"receipts":[…]}
 //! ```
 //!
-//! A header has no `hash`, and only the first one of a chunk has its `parentHash`. They follow from
-//! the other fields and the rule, and they would be a ninth of the copy of a quiet chain.
+//! Headers are stored without `hash`, and only the first header of a chunk keeps its `parentHash`.
+//! Both hashes can be recomputed from the other fields and the hash rule. Storing them would take a
+//! ninth of the copy of a chain with few transactions.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +19,12 @@ use crate::{
     proof::header::{HashRule, HeaderFields},
 };
 
-/// Most blocks in a chunk. Reading one block decompresses all, and hashes those before it.
+/// The maximum number of blocks in a chunk. Reading one block decompresses the whole chunk, and
+/// hashes every header before that block.
 const MAX_BLOCKS: u32 = 256;
 
-/// Length of the lines from which a chunk takes no further block.
-const FULL_BYTES: usize = 512 << 10;
+/// The uncompressed size at which a chunk takes no further block.
+const TARGET_CHUNK_BYTES: usize = 512 << 10;
 
 /// The transactions and receipts of a block, as JSON.
 #[derive(Debug, Deserialize)]
@@ -42,10 +44,10 @@ impl Body {
         }
 
         // Each transaction has passed its proof, so it has a hash.
-        let hash = |json: &RawValue| serde_json::from_str::<Transaction>(json.get()).ok();
+        let parse = |json: &RawValue| serde_json::from_str::<Transaction>(json.get()).ok();
         self.transactions
             .iter()
-            .map(|json| hash(json).map_or(B256::ZERO, |found| found.hash))
+            .map(|json| parse(json).map_or(B256::ZERO, |tx| tx.hash))
             .collect()
     }
 
@@ -68,11 +70,11 @@ impl Body {
 /// A block of the copy.
 #[derive(Debug)]
 pub struct CopiedBlock {
-    /// Its hash.
+    /// The block's hash.
     pub hash: B256,
     /// The result of `eth_getBlockByNumber`, without `transactions`.
     pub header: Map<String, Value>,
-    /// Its transactions and receipts.
+    /// The block's transactions and receipts.
     pub body: Body,
 }
 
@@ -84,7 +86,7 @@ struct Line<'a> {
     receipts: &'a [Value],
 }
 
-/// What a line has before its body.
+/// The fields of a line that precede the transactions and receipts.
 #[derive(Deserialize)]
 struct LineStart<Header> {
     rule: HashRule,
@@ -95,14 +97,14 @@ struct LineStart<Header> {
 #[derive(Default)]
 pub(crate) struct ChunkBuilder {
     pub(crate) lines: Vec<u8>,
-    pub(crate) blocks: u32,
+    pub(crate) block_count: u32,
     log_keys: BTreeSet<B256>,
 }
 
 impl ChunkBuilder {
     pub(crate) fn push(&mut self, mut block: ProvenBlock) {
         block.header.remove("hash");
-        if self.blocks > 0 {
+        if self.block_count > 0 {
             block.header.remove("parentHash");
         }
 
@@ -115,12 +117,12 @@ impl ChunkBuilder {
         serde_json::to_writer(&mut self.lines, &line).expect("JSON can be written to memory");
         self.lines.push(b'\n');
 
-        self.blocks += 1;
+        self.block_count += 1;
         self.log_keys.extend(block.log_keys);
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.blocks >= MAX_BLOCKS || self.lines.len() >= FULL_BYTES
+        self.block_count >= MAX_BLOCKS || self.lines.len() >= TARGET_CHUNK_BYTES
     }
 
     pub(crate) fn log_filter(&self) -> Vec<u8> {
@@ -130,41 +132,42 @@ impl ChunkBuilder {
 
 /// A chunk that was read. Its methods return `None` if a line is not what the builder writes.
 pub(crate) struct Chunk {
-    pub(crate) first: u64,
+    pub(crate) first_height: u64,
     pub(crate) lines: String,
 }
 
 impl Chunk {
     pub(crate) fn body(&self, height: u64) -> Option<Body> {
-        let place = usize::try_from(height.checked_sub(self.first)?).ok()?;
-        serde_json::from_str(self.lines.lines().nth(place)?).ok()
+        let line_index = usize::try_from(height.checked_sub(self.first_height)?).ok()?;
+        serde_json::from_str(self.lines.lines().nth(line_index)?).ok()
     }
 
     /// Returns each height with its body.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = (u64, Option<Body>)> {
         let bodies = self.lines.lines().map(serde_json::from_str);
-        (self.first..).zip(bodies.map(Result::ok))
+        (self.first_height..).zip(bodies.map(Result::ok))
     }
 
     pub(crate) fn block(&self, height: u64) -> Option<CopiedBlock> {
-        let place = usize::try_from(height.checked_sub(self.first)?).ok()?;
-        self.hashed_lines().nth(place)??.block()
+        let line_index = usize::try_from(height.checked_sub(self.first_height)?).ok()?;
+        self.hashed_lines().nth(line_index)??.block()
     }
 
     /// Returns each height with its block.
     pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, Option<CopiedBlock>)> {
-        (self.first..).zip(self.hashed_lines().map(|line| line?.block()))
+        (self.first_height..).zip(self.hashed_lines().map(|line| line?.block()))
     }
 
-    /// Restores the hashes, each from the one before it.
+    /// Returns the lines with their recomputed hashes. Each block's hash is the next block's parent
+    /// hash, so the lines must be hashed in order.
     fn hashed_lines(&self) -> impl Iterator<Item = Option<HashedLine<'_>>> {
-        let mut previous = None;
+        let mut previous_hash = None;
         self.lines.lines().map(move |line| {
             let LineStart::<HeaderFields> { rule, mut header } = serde_json::from_str(line).ok()?;
-            header.parent_hash = previous.take().or(header.parent_hash);
+            header.parent_hash = previous_hash.take().or(header.parent_hash);
 
             let hash = header.hash(rule)?;
-            previous = Some(hash);
+            previous_hash = Some(hash);
             Some(HashedLine {
                 line,
                 hash,

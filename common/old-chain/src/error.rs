@@ -21,7 +21,7 @@ pub enum CopyError {
         .0.display()
     )]
     NoCopy(PathBuf),
-    /// A copy would be mixed with other files.
+    /// The directory has no manifest but has other files, with which a new copy would be mixed.
     #[error("{} has other files, and no {MANIFEST}; name a new or empty directory", .0.display())]
     NotEmpty(PathBuf),
     /// A later release wrote the copy.
@@ -29,7 +29,7 @@ pub enum CopyError {
     NewerFormat {
         /// The manifest.
         path: PathBuf,
-        /// Its format.
+        /// The format version that the manifest states.
         format: u32,
     },
     /// Another process writes to the directory.
@@ -46,7 +46,7 @@ pub enum CopyError {
     Unproven {
         /// Height of the block.
         number: u64,
-        /// What is wrong with it.
+        /// What is wrong with the block.
         fault: ProofFault,
     },
     /// The files are as they were written, but a search would miss a part of a block.

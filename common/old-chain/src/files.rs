@@ -12,7 +12,7 @@ use axolotl_files::{At, FileError, sync_dir};
 use crate::CopyError;
 
 /// Extension of a file that is still being written.
-pub(crate) const PARTIAL: &str = "partial";
+pub(crate) const PARTIAL_EXTENSION: &str = "partial";
 
 /// A finished file.
 pub(crate) struct SealedFile {
@@ -22,7 +22,7 @@ pub(crate) struct SealedFile {
 }
 
 impl SealedFile {
-    /// Opens a file that was written with this length.
+    /// Opens a file, and reports it as damaged unless it has `length` bytes.
     pub(crate) fn open(path: PathBuf, length: u64) -> Result<Self, CopyError> {
         let file = File::open(&path).at("open", &path)?;
         if file.metadata().at("stat", &path)?.len() != length {
@@ -31,8 +31,8 @@ impl SealedFile {
         Ok(Self { file, path, length })
     }
 
-    /// Returns a part of the file. Its bounds may come from damaged bytes, so they are checked
-    /// before anything is allocated.
+    /// Returns a part of the file. `offset` and `length` may come from damaged bytes, so they are
+    /// checked before anything is allocated.
     pub(crate) fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, CopyError> {
         if offset.saturating_add(length) > self.length {
             return Err(self.damaged());
@@ -59,9 +59,9 @@ pub(crate) struct PartialFile {
 }
 
 impl PartialFile {
-    /// Creates the file, in place of one of this kind that an interrupted run has left.
+    /// Creates `<kind>.partial`, overwriting any such file that an interrupted run has left.
     pub(crate) fn create(directory: &Path, kind: &str) -> Result<Self, FileError> {
-        let path = directory.join(kind).with_extension(PARTIAL);
+        let path = directory.join(kind).with_extension(PARTIAL_EXTENSION);
         let file = File::create(&path).at("create", &path)?;
         Ok(Self {
             out: BufWriter::new(file),
@@ -89,13 +89,13 @@ impl PartialFile {
     }
 }
 
-/// Encodes numbers as the files have them: four bytes each, little-endian.
+/// Encodes numbers in the format of the files: four bytes each, little-endian.
 pub(crate) fn encode_numbers<const N: usize>(numbers: [u32; N]) -> Vec<u8> {
     numbers.into_iter().flat_map(u32::to_le_bytes).collect()
 }
 
-/// Decodes the first `N` numbers of at least `4 * N` bytes.
+/// Decodes the first `N` numbers in `bytes`, which must have at least `4 * N` bytes.
 pub(crate) fn decode_numbers<const N: usize>(bytes: &[u8]) -> [u32; N] {
     let (words, _) = bytes.as_chunks();
-    std::array::from_fn(|place| u32::from_le_bytes(words[place]))
+    std::array::from_fn(|i| u32::from_le_bytes(words[i]))
 }

@@ -1,4 +1,4 @@
-//! Entry points for fuzzers. Each returns its input unless it is refused.
+//! Entry points for fuzzers. Each returns its input if the input is accepted, and `None` otherwise.
 
 use std::path::Path;
 
@@ -20,8 +20,12 @@ pub fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut builder = ChunkBuilder::default();
     builder.push(block);
     let lines = String::from_utf8(builder.lines).expect("JSON is UTF-8");
-    let read = Chunk { first: 0, lines }.block(0);
-    assert_eq!(read.map(|block| block.hash), Some(hash));
+    let read_back = Chunk {
+        first_height: 0,
+        lines,
+    }
+    .block(0);
+    assert_eq!(read_back.map(|block| block.hash), Some(hash));
     Some(bytes.to_vec())
 }
 
@@ -30,7 +34,10 @@ pub fn stored(bytes: &[u8]) -> Option<Vec<u8>> {
     let lines = String::from_utf8(bytes.to_vec()).ok()?;
     let is_manifest = Manifest::decode(&lines, Path::new("")).is_ok();
 
-    let chunk = Chunk { first: 0, lines };
+    let chunk = Chunk {
+        first_height: 0,
+        lines,
+    };
     let mut is_chunk = false;
     for block in chunk.blocks().filter_map(|(_, block)| block) {
         let _ = (block.body.transaction_hashes(), block.body.logs().count());

@@ -1,13 +1,14 @@
 //! A file that finds the height of a block by its hash, or by the hash of one of its transactions.
 //!
 //! ```text
-//! entries     sorted; each has the first five bytes of a hash, and a height above the file's first
+//! entries     sorted; each has the first five bytes of a hash, and a height relative to the first
 //! directory   for each bucket: number of its first entry, number of its entries, CRC-32C
 //! ```
 //!
-//! Hashes are evenly spread, so a bucket is an even share of their range, and a lookup takes two
-//! reads in a file of any size. An entry is only a hint: another hash may begin with the same bytes,
-//! and a reorganization may have replaced the block. The caller reads the block to find out.
+//! Hashes are uniformly distributed, so each bucket covers an equal share of their range, and a
+//! lookup takes two reads in a file of any size. An entry is only a hint: another hash may begin
+//! with the same bytes, and a reorganization may have replaced the block. The caller must read the
+//! block to confirm a match.
 
 use std::path::Path;
 
@@ -27,10 +28,10 @@ const KEY_BYTES: usize = 5;
 const ENTRY_BYTES: usize = KEY_BYTES + 4;
 const DIRECTORY_ROW_BYTES: u64 = 12;
 
-/// Average entries in a bucket: about a kilobyte.
-const BUCKET_ENTRIES: u32 = 128;
+/// This many entries take about a kilobyte.
+const MEAN_ENTRIES_PER_BUCKET: u32 = 128;
 
-/// The beginning of a hash, and the height of a block that has it.
+/// The prefix of a block's or transaction's hash, and the height of the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entry {
     key: [u8; KEY_BYTES],
@@ -47,17 +48,17 @@ impl Entry {
 }
 
 fn key_of(hash: &B256) -> [u8; KEY_BYTES] {
-    std::array::from_fn(|place| hash[place])
+    std::array::from_fn(|i| hash[i])
 }
 
 impl IndexInfo {
-    fn buckets(&self) -> u32 {
-        self.entries / BUCKET_ENTRIES + 1
+    fn bucket_count(&self) -> u32 {
+        self.entries / MEAN_ENTRIES_PER_BUCKET + 1
     }
 
     fn bucket_of(&self, key: [u8; KEY_BYTES]) -> u32 {
         let position = u32::from_be_bytes([key[0], key[1], key[2], key[3]]);
-        ((u64::from(position) * u64::from(self.buckets())) >> u32::BITS) as u32
+        ((u64::from(position) * u64::from(self.bucket_count())) >> u32::BITS) as u32
     }
 
     fn directory_offset(&self) -> u64 {
@@ -65,17 +66,18 @@ impl IndexInfo {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.directory_offset() + u64::from(self.buckets()) * DIRECTORY_ROW_BYTES
+        self.directory_offset() + u64::from(self.bucket_count()) * DIRECTORY_ROW_BYTES
     }
 
-    /// Covers the bucket's number too. Otherwise a row of zeros would pass for an empty bucket.
+    /// Returns the checksum of a bucket. It covers the bucket's number too, because a directory row
+    /// of zeros would otherwise look like a valid empty bucket.
     fn checksum(&self, bucket: u32, first_entry: u32, entries: &[u8]) -> u32 {
-        let place = encode_numbers([bucket, first_entry]);
-        crc32c_append(crc32c_append(self.span.checksum_seed(), &place), entries)
+        let location = encode_numbers([bucket, first_entry]);
+        crc32c_append(crc32c_append(self.span.checksum_seed(), &location), entries)
     }
 }
 
-/// Writes the file for entries in any order.
+/// Sorts the entries, and writes them to a new index file.
 pub(crate) fn write(
     directory: &Path,
     span: Span,
@@ -94,7 +96,7 @@ pub(crate) fn write(
     writer.seal()
 }
 
-/// Writes one file with the entries of two, of which `older` begins at the lower height.
+/// Merges two index files into a new one. `older` must begin at the lower height.
 pub(crate) fn merge(
     directory: &Path,
     older: &IndexInfo,
@@ -109,27 +111,29 @@ pub(crate) fn merge(
     };
     let mut writer = IndexWriter::create(directory, info)?;
 
-    let mut left = Cursor::new(Index::open(directory, older)?);
-    let mut right = Cursor::new(Index::open(directory, newer)?);
+    let mut older_cursor = EntryCursor::new(Index::open(directory, older)?);
+    let mut newer_cursor = EntryCursor::new(Index::open(directory, newer)?);
     loop {
-        let lower = match (left.peek()?, right.peek()?) {
+        let lower_cursor = match (older_cursor.peek()?, newer_cursor.peek()?) {
             (None, None) => return writer.seal(),
-            (Some(ours), Some(theirs)) if ours <= theirs => &mut left,
-            (Some(_), None) => &mut left,
-            (_, Some(_)) => &mut right,
+            (Some(old), Some(new)) if old <= new => &mut older_cursor,
+            (Some(_), None) => &mut older_cursor,
+            (_, Some(_)) => &mut newer_cursor,
         };
-        writer.push(lower.pop())?;
+        writer.push(lower_cursor.pop())?;
     }
 }
 
-/// Takes entries in their order.
+/// Writes an index file from entries that arrive in ascending order.
 struct IndexWriter {
     file: PartialFile,
     info: IndexInfo,
-    directory: Vec<u8>,
-    /// The bucket that is being filled, and its entries so far.
-    bucket: u32,
-    pending: Vec<u8>,
+    /// The encoded directory rows of the buckets that are written.
+    bucket_directory: Vec<u8>,
+    /// The number of the bucket that is being filled.
+    current_bucket: u32,
+    /// The encoded entries of the current bucket.
+    pending_entries: Vec<u8>,
 }
 
 impl IndexWriter {
@@ -137,47 +141,50 @@ impl IndexWriter {
         Ok(Self {
             file: PartialFile::create(directory, "index")?,
             info,
-            directory: Vec::new(),
-            bucket: 0,
-            pending: Vec::new(),
+            bucket_directory: Vec::new(),
+            current_bucket: 0,
+            pending_entries: Vec::new(),
         })
     }
 
     fn push(&mut self, entry: Entry) -> Result<(), CopyError> {
         self.advance_to(self.info.bucket_of(entry.key))?;
 
-        // Each block has an entry, so a file spans fewer blocks than it has entries.
-        let above_first = (entry.height - self.info.span.first) as u32;
-        self.pending.extend(entry.key);
-        self.pending.extend(above_first.to_le_bytes());
+        // The offset fits in a `u32`: each block has an entry, so the offset is less than the
+        // number of entries.
+        let height_offset = (entry.height - self.info.span.first) as u32;
+        self.pending_entries.extend(entry.key);
+        self.pending_entries.extend(height_offset.to_le_bytes());
         Ok(())
     }
 
-    /// Writes the buckets before this one.
+    /// Writes all remaining buckets before `bucket`, including empty ones.
     fn advance_to(&mut self, bucket: u32) -> Result<(), CopyError> {
-        while self.bucket < bucket {
+        while self.current_bucket < bucket {
             let first_entry = (self.file.length() / ENTRY_BYTES as u64) as u32;
-            let entries = (self.pending.len() / ENTRY_BYTES) as u32;
-            let checksum = self.info.checksum(self.bucket, first_entry, &self.pending);
-            self.directory
+            let entries = (self.pending_entries.len() / ENTRY_BYTES) as u32;
+            let checksum =
+                self.info
+                    .checksum(self.current_bucket, first_entry, &self.pending_entries);
+            self.bucket_directory
                 .extend(encode_numbers([first_entry, entries, checksum]));
 
-            self.file.write(&self.pending)?;
-            self.pending.clear();
-            self.bucket += 1;
+            self.file.write(&self.pending_entries)?;
+            self.pending_entries.clear();
+            self.current_bucket += 1;
         }
         Ok(())
     }
 
     fn seal(mut self) -> Result<IndexInfo, CopyError> {
-        self.advance_to(self.info.buckets())?;
-        self.file.write(&self.directory)?;
+        self.advance_to(self.info.bucket_count())?;
+        self.file.write(&self.bucket_directory)?;
         self.file.seal(&self.info.span.file_name(EXTENSION))?;
         Ok(self.info)
     }
 }
 
-/// An open file.
+/// An open index file.
 pub(crate) struct Index {
     file: SealedFile,
     info: IndexInfo,
@@ -195,17 +202,17 @@ impl Index {
     /// Returns the heights of the blocks that may have a hash.
     pub(crate) fn heights_of(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
         let key = key_of(hash);
-        let entries = self.bucket(self.info.bucket_of(key))?;
+        let entries = self.read_bucket(self.info.bucket_of(key))?;
         let matching = entries.into_iter().filter(|entry| entry.key == key);
         Ok(matching.map(|entry| entry.height).collect())
     }
 
-    /// Reads every bucket.
+    /// Verifies the checksum of every bucket.
     pub(crate) fn check(&self) -> Result<(), CopyError> {
-        (0..self.info.buckets()).try_for_each(|bucket| self.bucket(bucket).map(drop))
+        (0..self.info.bucket_count()).try_for_each(|bucket| self.read_bucket(bucket).map(drop))
     }
 
-    fn bucket(&self, bucket: u32) -> Result<Vec<Entry>, CopyError> {
+    fn read_bucket(&self, bucket: u32) -> Result<Vec<Entry>, CopyError> {
         let row_offset = self.info.directory_offset() + u64::from(bucket) * DIRECTORY_ROW_BYTES;
         let row = self.file.read(row_offset, DIRECTORY_ROW_BYTES)?;
         let [first_entry, entries, checksum] = decode_numbers(&row);
@@ -217,25 +224,25 @@ impl Index {
         }
 
         let decode = |entry: &[u8]| {
-            let [above_first] = decode_numbers(&entry[KEY_BYTES..]);
+            let [height_offset] = decode_numbers(&entry[KEY_BYTES..]);
             Entry {
-                key: std::array::from_fn(|place| entry[place]),
-                height: self.info.span.first.saturating_add(above_first.into()),
+                key: std::array::from_fn(|i| entry[i]),
+                height: self.info.span.first.saturating_add(height_offset.into()),
             }
         };
         Ok(bytes.chunks_exact(ENTRY_BYTES).map(decode).collect())
     }
 }
 
-/// Reads the entries of a file in their order.
-struct Cursor {
+/// Reads the entries of an index file in ascending order.
+struct EntryCursor {
     index: Index,
     next_bucket: u32,
-    /// What is left of the last bucket, with its lowest entry at the end.
+    /// The remaining entries of the bucket that was read last, with the lowest entry at the end.
     entries: Vec<Entry>,
 }
 
-impl Cursor {
+impl EntryCursor {
     fn new(index: Index) -> Self {
         Self {
             index,
@@ -245,8 +252,8 @@ impl Cursor {
     }
 
     fn peek(&mut self) -> Result<Option<Entry>, CopyError> {
-        while self.entries.is_empty() && self.next_bucket < self.index.info.buckets() {
-            self.entries = self.index.bucket(self.next_bucket)?;
+        while self.entries.is_empty() && self.next_bucket < self.index.info.bucket_count() {
+            self.entries = self.index.read_bucket(self.next_bucket)?;
             self.entries.reverse();
             self.next_bucket += 1;
         }

@@ -12,12 +12,12 @@
 //! index       a file that finds heights by the hashes of blocks and transactions
 //! manifest    the list of those files, whose replacement commits them
 //! writer      appends blocks
-//! reader      looks them up, and verifies a whole copy
+//! reader      looks up blocks, and verifies a whole copy
 //! ```
 //!
-//! Only the manifest is ever replaced. Every byte that an answer depends on is behind a checksum,
-//! and the checksums of a file depend on its place in the chain. So a file that is damaged, or that
-//! belongs to another copy, gives an error and no answer.
+//! Only the manifest is ever replaced. A checksum covers every byte that an answer depends on, and
+//! the checksums of a file are seeded with its heights and the hash of its last block. So a file
+//! that is damaged, or that belongs to another copy, causes an error rather than a wrong answer.
 
 mod chunk;
 mod error;

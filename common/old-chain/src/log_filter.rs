@@ -1,8 +1,8 @@
 //! A Bloom filter over the addresses and topics in the logs of a chunk.
 //!
-//! The filter of a header has 2,048 bits, and is full after a busy block. This one grows with its
-//! keys, so that a search for a rare log reads about one chunk in 1,700 in vain, however busy the
-//! chain was.
+//! The Bloom filter in a block header has 2,048 bits, which one busy block saturates. A chunk's
+//! filter grows with the number of its keys instead, so its false positive rate is about 1 in
+//! 1,700, however busy the chain was.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use alloy_primitives::B256;
 
 use crate::files::decode_numbers;
 
-/// With the eight bits that each key sets, this gives the rate in the module's description.
+/// Each key sets eight bits, so this size gives a false positive rate of about 1 in 1,700.
 const BYTES_PER_KEY: usize = 2;
 
-/// A filter for very few keys would be much worse than that rate.
+/// Without a minimum size, a filter for very few keys would have many more false positives.
 const MIN_BYTES: usize = 16;
 
 /// Which addresses and topics a run of blocks may have in its logs.
@@ -46,7 +46,7 @@ pub(crate) fn build(keys: &BTreeSet<B256>) -> Vec<u8> {
     filter
 }
 
-/// Returns the bits that stand for a key in a filter of `length` bytes, each as offset and mask.
+/// Returns the bits that a key sets in a filter of `length` bytes, each as byte offset and mask.
 fn bits_of(key: &B256, length: usize) -> impl Iterator<Item = (usize, u8)> + use<> {
     decode_numbers::<8>(key.as_slice())
         .into_iter()

@@ -14,10 +14,10 @@ pub(crate) const MANIFEST: &str = "history.json";
 /// Version of the manifest, and of the files that it lists.
 const FORMAT: u32 = 1;
 
-/// Largest manifest. A chain of a billion blocks has one of a few megabytes.
+/// The maximum size of a manifest. A chain of a billion blocks needs a few megabytes.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// The blocks that a file is about.
+/// The range of blocks that a file covers, by the heights of the first and the last block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Span {
     pub(crate) first: u64,
@@ -33,14 +33,14 @@ impl Span {
         format!("{first:012}-{last:012}-{branch}.{extension}")
     }
 
-    /// Returns the value with which the checksums of the file begin.
+    /// Returns the initial value of the file's checksums, which ties the file to these blocks.
     pub(crate) fn checksum_seed(&self) -> u32 {
         let heights = [self.first, self.last].map(u64::to_le_bytes).concat();
         crc32c::crc32c_append(crc32c::crc32c(&heights), self.hash.as_slice())
     }
 }
 
-/// A file of blocks.
+/// The manifest's entry for a segment, which is a file of consecutive blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentInfo {
     #[serde(flatten)]
@@ -49,7 +49,7 @@ pub(crate) struct SegmentInfo {
     pub(crate) bytes: u64,
 }
 
-/// A file of the index.
+/// The manifest's entry for an index file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IndexInfo {
     #[serde(flatten)]
@@ -65,15 +65,18 @@ pub(crate) struct Manifest {
     pub(crate) indexes: Vec<IndexInfo>,
 }
 
+/// The content of the manifest file.
 #[derive(Serialize, Deserialize)]
 struct Document {
     format: u32,
-    /// An index that vanished from the list would turn old receipts into `null`.
+    /// Detects a damaged list. If an index file vanished from the list unnoticed, lookups of old
+    /// receipts would return `null`.
     checksum: u32,
     #[serde(flatten)]
     manifest: Manifest,
 }
 
+/// The field of a [`Document`] that is read first, because a later format may change the others.
 #[derive(Deserialize)]
 struct Version {
     format: u32,
@@ -133,7 +136,8 @@ impl Manifest {
         file.seal(MANIFEST)
     }
 
-    /// Covers the values and not the text, so a tool that changes the line ends does no harm.
+    /// Returns a checksum of the values rather than of the file's text, so that a tool that changes
+    /// the line endings does no harm.
     fn checksum(&self) -> u32 {
         let values = serde_json::to_vec(self).expect("a manifest has only numbers and hashes");
         crc32c::crc32c(&values)

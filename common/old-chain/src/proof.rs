@@ -33,7 +33,7 @@ pub enum ProofFault {
     /// A field is missing, or has another type.
     #[error("its JSON is not that of an Ethereum node: {0}")]
     Unreadable(#[from] serde_json::Error),
-    /// No known engine gives the header its hash.
+    /// The header does not have the stated hash under the rule of any known consensus engine.
     #[error("its header does not have its hash under the rules of QBFT, IBFT, Clique or Axolotl")]
     HeaderHash,
     /// The block has uncles, which only proof of work makes.
@@ -57,12 +57,12 @@ pub enum ProofFault {
     },
 }
 
-/// A block and its receipts that have the block's hash.
+/// A block and its receipts, verified against the block's hash.
 #[derive(Debug)]
 pub struct ProvenBlock {
-    /// Its height.
+    /// The block's height.
     pub number: u64,
-    /// Its hash.
+    /// The block's hash.
     pub hash: B256,
     /// The hashes of its transactions.
     pub transaction_hashes: Vec<B256>,
@@ -87,7 +87,7 @@ struct BlockFields {
 /// Where a transaction, receipt or log claims to be. A client may leave out any of the fields.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Position {
+struct StatedPosition {
     block_hash: Option<B256>,
     block_number: Option<U64>,
     transaction_index: Option<U64>,
@@ -95,17 +95,18 @@ struct Position {
 
 /// The real position of a transaction or receipt, against which its fields are checked.
 #[derive(Clone, Copy)]
-struct Place {
+struct ActualPosition {
     part: &'static str,
     block_hash: B256,
     block_number: u64,
     index: usize,
 }
 
-impl Place {
-    fn require(&self, field: &'static str, is_right: bool) -> Result<(), ProofFault> {
+impl ActualPosition {
+    /// Reports `field` as wrong unless `is_valid` holds.
+    fn require(&self, field: &'static str, is_valid: bool) -> Result<(), ProofFault> {
         let Self { part, index, .. } = *self;
-        is_right
+        is_valid
             .then_some(())
             .ok_or(ProofFault::Field { part, index, field })
     }
@@ -121,7 +122,7 @@ impl Place {
     }
 
     fn check_position(&self, json: &Value) -> Result<(), ProofFault> {
-        let stated = Position::deserialize(json)?;
+        let stated = StatedPosition::deserialize(json)?;
         let number = U64::from(self.block_number);
         let index = U64::from(self.index);
 
@@ -135,7 +136,7 @@ impl Place {
 /// blocks of a chain can be proven.
 ///
 /// # Errors
-/// When no known engine gives the header its hash.
+/// When the header does not have the stated hash under the rule of any known consensus engine.
 pub fn check_block_hash(block: &Value) -> Result<(), ProofFault> {
     let hash = BlockFields::deserialize(block)?.hash;
     let rule = HeaderFields::deserialize(block)?.rule_for(hash);
@@ -169,37 +170,40 @@ impl ProvenBlock {
         if lists_uncles || header.sha3_uncles != EMPTY_OMMER_ROOT_HASH {
             return Err(ProofFault::Uncles);
         }
+
         let withdrawals_root = ordered_trie_root(&withdrawals.unwrap_or_default());
         if withdrawals_root != header.withdrawals_root.unwrap_or(EMPTY_ROOT_HASH) {
             return Err(ProofFault::Root("withdrawals"));
         }
 
         let number = header.number.to();
-        let place = |part, index| Place {
+        let position_of = |part, index| ActualPosition {
             part,
             block_hash: hash,
             block_number: number,
             index,
         };
+
         let base_fee = header.base_fee_per_gas.unwrap_or_default().to();
-        let mut proven = Vec::new();
+        let mut proven_txs = Vec::new();
         for (index, json) in transactions.iter().enumerate() {
-            let place = place("transaction", index);
-            proven.push(ProvenTransaction::new(json, place, base_fee)?);
+            let position = position_of("transaction", index);
+            proven_txs.push(ProvenTransaction::new(json, position, base_fee)?);
         }
-        if root_of(proven.iter().map(|tx| &tx.raw)) != header.transactions_root {
+        if root_of(proven_txs.iter().map(|tx| &tx.raw)) != header.transactions_root {
             return Err(ProofFault::Root("transactions"));
         }
 
-        let (encoded, log_keys) = receipt::check_all(&mut receipts, &proven, place("receipt", 0))?;
-        if root_of(encoded.iter()) != header.receipts_root {
+        let (encoded_receipts, log_keys) =
+            receipt::check_all(&mut receipts, &proven_txs, position_of("receipt", 0))?;
+        if root_of(encoded_receipts.iter()) != header.receipts_root {
             return Err(ProofFault::Root("receipts"));
         }
 
         Ok(Self {
             number,
             hash,
-            transaction_hashes: proven.iter().map(|tx| tx.hash).collect(),
+            transaction_hashes: proven_txs.iter().map(|tx| tx.hash).collect(),
             parent_hash: header.parent_hash.ok_or(ProofFault::HeaderHash)?,
             rule,
             header: block,
@@ -221,8 +225,8 @@ fn root_of<'a>(items: impl Iterator<Item = &'a Vec<u8>>) -> B256 {
     ordered_trie_root_with_encoder(&items, |item, out| out.extend_from_slice(item))
 }
 
-/// Returns the encoding of a transaction or receipt: its fields as an RLP list, after its type
-/// unless that is 0 (EIP-2718).
+/// Returns the EIP-2718 encoding of a transaction or receipt: the type byte, which is omitted for
+/// type 0, followed by the fields as an RLP list.
 fn encode_typed(kind: u8, fields: &[&dyn alloy_rlp::Encodable]) -> Vec<u8> {
     let mut out = Vec::from_iter((kind > 0).then_some(kind));
     alloy_rlp::encode_list::<_, dyn alloy_rlp::Encodable>(fields, &mut out);

@@ -35,8 +35,8 @@ impl ChainCopy {
 
     /// Opens the copy in a directory.
     pub fn open(directory: &Path) -> Result<Self, CopyError> {
-        let manifest = Manifest::load(directory)?;
-        let manifest = manifest.ok_or_else(|| CopyError::NoCopy(directory.to_owned()))?;
+        let manifest =
+            Manifest::load(directory)?.ok_or_else(|| CopyError::NoCopy(directory.to_owned()))?;
         Ok(Self::new(directory.to_owned(), manifest))
     }
 
@@ -63,7 +63,7 @@ impl ChainCopy {
         for info in &self.manifest.segments {
             Segment::file(&self.directory, info)?;
         }
-        self.indexes().map(drop)
+        self.open_indexes().map(drop)
     }
 
     /// Returns the hash of the block at a height.
@@ -80,14 +80,15 @@ impl ChainCopy {
         self.read(height, Chunk::block)
     }
 
-    /// Returns the transactions and receipts of the block at a height, which is quicker.
+    /// Returns the transactions and receipts of the block at a height. This is faster than
+    /// [`Self::block`], because no header is hashed.
     pub fn body(&self, height: u64) -> Result<Body, CopyError> {
         self.read(height, Chunk::body)
     }
 
     /// Returns the block with a hash, and its height.
     pub fn find_block(&self, hash: &B256) -> Result<Option<(u64, CopiedBlock)>, CopyError> {
-        for height in self.candidates(hash)? {
+        for height in self.candidate_heights(hash)? {
             let block = self.block(height)?;
             if block.hash == *hash {
                 return Ok(Some((height, block)));
@@ -98,7 +99,7 @@ impl ChainCopy {
 
     /// Returns the body that has the transaction with a hash, and the transaction's index in it.
     pub fn find_transaction(&self, hash: &B256) -> Result<Option<(Body, usize)>, CopyError> {
-        for height in self.candidates(hash)? {
+        for height in self.candidate_heights(hash)? {
             let body = self.body(height)?;
             let hashes = body.transaction_hashes();
             if let Some(index) = hashes.iter().position(|other| other == hash) {
@@ -108,15 +109,15 @@ impl ChainCopy {
         Ok(None)
     }
 
-    /// Visits, in their order, the logs at these heights whose filter passes `may_match`. Most of
-    /// them still do not match, so `visit` must look at each.
+    /// Visits the logs at these heights in order, skipping each chunk whose filter fails
+    /// `may_match`. Most visited logs still do not match, so `visit` must check each one.
     pub fn search_logs<E: From<CopyError>>(
         &self,
         heights: RangeInclusive<u64>,
         may_match: impl Fn(LogFilter<'_>) -> bool,
         mut visit: impl FnMut(&RawValue) -> Result<(), E>,
     ) -> Result<(), E> {
-        // A part of the range would pass for the whole.
+        // Fail unless the copy has the whole range, or a partial result would look complete.
         self.segment_at(*heights.start())?;
         self.segment_at(*heights.end())?;
 
@@ -143,12 +144,12 @@ impl ChainCopy {
     }
 
     /// Reads every byte, proves every block again, and checks that a search finds each of its
-    /// hashes and logs. It shows each block to `visit`.
+    /// hashes and logs. Calls `visit` with each block.
     ///
-    /// The blocks then are the ancestors of the last one, whose hash the caller must compare with
-    /// one that it trusts.
+    /// Success proves only that all blocks are ancestors of the last block. The caller must compare
+    /// the hash of the last block with a trusted hash.
     pub fn verify(&self, mut visit: impl FnMut(&ProvenBlock)) -> Result<(), CopyError> {
-        let indexes = self.indexes()?;
+        let indexes = self.open_indexes()?;
         indexes.iter().try_for_each(Index::check)?;
 
         let mut tip: Option<(u64, B256)> = None;
@@ -162,7 +163,7 @@ impl ChainCopy {
                         return Err(CopyError::Unlinked(number));
                     }
 
-                    self.check_searches(&block, &indexes, filter)?;
+                    self.check_is_searchable(&block, &indexes, filter)?;
                     tip = Some((number, block.hash));
                     visit(&block);
                 }
@@ -176,7 +177,8 @@ impl ChainCopy {
         Ok(())
     }
 
-    fn check_searches(
+    /// Checks that the log filter has the block's logs, and that the index has its hashes.
+    fn check_is_searchable(
         &self,
         block: &ProvenBlock,
         indexes: &[Index],
@@ -187,10 +189,11 @@ impl ChainCopy {
             return Err(unindexed());
         }
 
-        // An earlier file reaches this height only with blocks that were replaced.
+        // Use the last index file that starts at or below this height. An earlier file can cover
+        // the height only with blocks that a reorganization has replaced.
         let infos = &self.manifest.indexes;
-        let place = infos.partition_point(|info| info.span.first <= block.number);
-        let index = indexes[..place].last().ok_or_else(unindexed)?;
+        let end = infos.partition_point(|info| info.span.first <= block.number);
+        let index = indexes[..end].last().ok_or_else(unindexed)?;
         for hash in block.hashes() {
             if !index.heights_of(hash)?.contains(&block.number) {
                 return Err(unindexed());
@@ -201,28 +204,36 @@ impl ChainCopy {
 
     fn segment_at(&self, height: u64) -> Result<&SegmentInfo, CopyError> {
         let segments = &self.manifest.segments;
-        let place = segments.partition_point(|info| info.span.last < height);
-        let found = segments.get(place).filter(|info| info.span.first <= height);
-        found.ok_or(CopyError::Lacks(height))
+        let position = segments.partition_point(|info| info.span.last < height);
+        segments
+            .get(position)
+            .filter(|info| info.span.first <= height)
+            .ok_or(CopyError::Lacks(height))
     }
 
+    /// Reads the chunk that holds a height, and returns what `pick` extracts from the chunk.
     fn read<T>(&self, height: u64, pick: fn(&Chunk, u64) -> Option<T>) -> Result<T, CopyError> {
         let segment = Segment::open(&self.directory, self.segment_at(height)?)?;
-        let mut chunks = segment.chunks.iter();
-        let info = chunks.find(|chunk| chunk.heights.contains(&height));
-        let chunk = segment.read(info.ok_or_else(|| segment.damaged())?)?;
+        let info = segment
+            .chunks
+            .iter()
+            .find(|chunk| chunk.heights.contains(&height))
+            .ok_or_else(|| segment.damaged())?;
+
+        let chunk = segment.read(info)?;
         pick(&chunk, height).ok_or_else(|| segment.damaged())
     }
 
-    fn indexes(&self) -> Result<Vec<Index>, CopyError> {
-        let infos = self.manifest.indexes.iter();
-        infos
+    fn open_indexes(&self) -> Result<Vec<Index>, CopyError> {
+        self.manifest
+            .indexes
+            .iter()
             .map(|info| Index::open(&self.directory, info))
             .collect()
     }
 
     /// Returns the heights of the blocks that may have a hash.
-    fn candidates(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
+    fn candidate_heights(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
         let mut heights = Vec::new();
         for info in &self.manifest.indexes {
             heights.extend(Index::open(&self.directory, info)?.heights_of(hash)?);
@@ -234,15 +245,16 @@ impl ChainCopy {
     }
 }
 
+/// Reassembles the old node's answers from a stored block, and proves them.
 fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, CopyError> {
-    let values = |list: &[Box<RawValue>]| -> Vec<Value> {
+    let parse_all = |list: &[Box<RawValue>]| -> Vec<Value> {
         let parse = |json: &RawValue| serde_json::from_str(json.get()).unwrap_or_default();
         list.iter().map(|json| parse(json)).collect()
     };
 
-    let mut whole = block.header;
-    let transactions = values(&block.body.transactions);
-    whole.insert("transactions".to_owned(), transactions.into());
-    ProvenBlock::new(whole, values(&block.body.receipts))
+    let mut full_block = block.header;
+    let transactions = parse_all(&block.body.transactions);
+    full_block.insert("transactions".to_owned(), transactions.into());
+    ProvenBlock::new(full_block, parse_all(&block.body.receipts))
         .map_err(|fault| CopyError::Unproven { number, fault })
 }

@@ -19,11 +19,11 @@ pub const CHAIN_ID: u64 = 4242;
 /// The contract that every transaction calls.
 pub const TOKEN: Address = Address::repeat_byte(0x70);
 
-const VALIDATORS: u64 = 4;
-const SEALS: u64 = 3;
-const ACCOUNTS: u64 = 1_000;
+const VALIDATOR_COUNT: u64 = 4;
+const SEAL_COUNT: u64 = 3;
+const ACCOUNT_COUNT: u64 = 1_000;
 const TRANSFER_GAS: u64 = 35_000;
-const START_TIME: u64 = 1_700_000_000;
+const START_TIMESTAMP_SECS: u64 = 1_700_000_000;
 
 /// A block and its receipts, as the node answers.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl SampleBlock {
     /// Proves the block.
     ///
     /// # Panics
-    /// If it was altered.
+    /// If the sample was altered.
     pub fn proven(&self) -> ProvenBlock {
         ProvenBlock::new(self.block.clone(), self.receipts.clone()).expect("a sample is valid")
     }
@@ -59,23 +59,29 @@ fn noise(purpose: &str, numbers: [u64; 2]) -> B256 {
     keccak256(format!("{purpose} {numbers:?}"))
 }
 
-/// Returns the recipient of a transfer, which no other one has. It is the last topic of the log.
+/// Returns the recipient of a transfer, which is unique to it and is the last topic of its log.
 pub fn recipient(height: u64, index: u64) -> B256 {
     Address::from_word(noise("recipient", [height, index])).into_word()
 }
 
 impl SampleChain {
-    /// Returns the next block, which has so many transfers of the token.
+    /// Returns the next block, with the given number of token transfers.
     pub fn next_block(&mut self, transfers: u64) -> SampleBlock {
         let number = self.next_height;
-        let transfers: Vec<_> = (0..transfers).map(|at| Transfer::new(number, at)).collect();
-        let signed: Vec<_> = transfers.iter().map(|one| one.signed.clone()).collect();
+        let transfers: Vec<_> = (0..transfers)
+            .map(|index| Transfer::new(number, index))
+            .collect();
+        let signed: Vec<_> = transfers
+            .iter()
+            .map(|transfer| transfer.signed.clone())
+            .collect();
         let receipts: Vec<_> = transfers
             .iter()
             .map(|one| ReceiptEnvelope::Legacy(one.receipt().with_bloom()))
             .collect();
 
-        let validators = (0..VALIDATORS).map(|at| Address::from_word(noise("validator", [at, 0])));
+        let validators =
+            (0..VALIDATOR_COUNT).map(|index| Address::from_word(noise("validator", [index, 0])));
         let validators: Vec<Address> = validators.collect();
         let extra_data = |seals: Vec<Bytes>| -> Bytes {
             let vanity = alloy_rlp::encode(B256::ZERO);
@@ -91,20 +97,22 @@ impl SampleChain {
             ])
             .into()
         };
+
+        // QBFT hashes the header without its commit seals.
         let header = Header {
             parent_hash: self.parent_hash,
-            beneficiary: validators[(number % VALIDATORS) as usize],
+            beneficiary: validators[(number % VALIDATOR_COUNT) as usize],
             state_root: self.state_root,
             transactions_root: calculate_transaction_root(&signed),
             receipts_root: calculate_receipt_root(&receipts),
             logs_bloom: receipts
                 .iter()
-                .fold(Bloom::ZERO, |all, one| all | *one.logs_bloom()),
+                .fold(Bloom::ZERO, |bloom, receipt| bloom | *receipt.logs_bloom()),
             difficulty: U256::ONE,
             number,
             gas_limit: 30_000_000,
             gas_used: TRANSFER_GAS * transfers.len() as u64,
-            timestamp: START_TIME + number,
+            timestamp: START_TIMESTAMP_SECS + number,
             extra_data: extra_data(Vec::new()),
             ..Header::default()
         };
@@ -112,24 +120,30 @@ impl SampleChain {
         self.parent_hash = hash;
         self.next_height += 1;
 
-        let seal = |at| {
-            let halves = ["r", "s"].map(|half| noise(half, [number, at]));
+        let seal = |index| {
+            let halves = ["r", "s"].map(|half| noise(half, [number, index]));
             Bytes::from([&halves[0][..], &halves[1][..], &[halves[0][0] & 1]].concat())
         };
         let mut block = json!(header);
         block["hash"] = json!(hash);
-        block["extraData"] = json!(extra_data((0..SEALS).map(seal).collect()));
+        block["extraData"] = json!(extra_data((0..SEAL_COUNT).map(seal).collect()));
         block["size"] = json!(U64::from(838 + 172 * transfers.len()));
         block["totalDifficulty"] = json!(U64::from(number + 1));
         block["uncles"] = json!([]);
-        block["transactions"] = transfers.iter().map(|one| one.to_json(hash)).collect();
+        block["transactions"] = transfers
+            .iter()
+            .map(|transfer| transfer.to_json(hash))
+            .collect();
 
         let Value::Object(block) = block else {
             unreachable!("a header is an object")
         };
         SampleBlock {
             block,
-            receipts: transfers.iter().map(|one| one.receipt_json(hash)).collect(),
+            receipts: transfers
+                .iter()
+                .map(|transfer| transfer.receipt_json(hash))
+                .collect(),
         }
     }
 }
@@ -149,7 +163,7 @@ impl Transfer {
         let selector = keccak256("transfer(address,uint256)");
         let unsigned = TxLegacy {
             chain_id: Some(CHAIN_ID),
-            nonce: height / ACCOUNTS,
+            nonce: height / ACCOUNT_COUNT,
             gas_limit: 2 * TRANSFER_GAS,
             to: TOKEN.into(),
             input: [&selector[..4], &to[..], &amount[..]].concat().into(),

@@ -4,8 +4,8 @@
 //! each chunk     a Zstandard frame
 //! trailer head   magic number and length of a skippable frame, which holds all that follows
 //! log filters    one for each chunk
-//! table          for each chunk: blocks, compressed bytes, plain bytes, CRC-32C, bytes of its filter
-//! checksums      CRC-32C of the trailer head and the filters; CRC-32C of the table and the former
+//! table          per chunk: blocks, compressed bytes, uncompressed bytes, CRC-32C, filter bytes
+//! checksums      CRC-32C of the trailer head and filters; CRC-32C of the table and first checksum
 //! ```
 //!
 //! Numbers have four bytes, little-endian. `zstd -dc` prints the lines of such a file.
@@ -27,30 +27,32 @@ use crate::{
 /// Extension of the files.
 pub(crate) const EXTENSION: &str = "zst";
 
-/// Most blocks in a file. Each lookup reads the table of its file, so that must stay small.
+/// The maximum number of blocks in a segment. Each lookup reads the segment's whole table, so the
+/// table must stay small.
 const MAX_BLOCKS: u64 = 65_536;
 
-/// Size from which a file takes no further chunk.
-const FULL_BYTES: u64 = 64 << 20;
+/// The size at which a segment takes no further chunk.
+const TARGET_SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Longest lines of a chunk. The import takes at most 128 MiB for a block, and as much for its
-/// receipts unless it fetches them one by one.
-const MAX_PLAIN_BYTES: u32 = 1 << 30;
+/// The maximum size of a chunk's lines. The import accepts at most 128 MiB for a block, and as much
+/// for the block's receipts unless it fetches them one by one.
+const MAX_UNCOMPRESSED_BYTES: u32 = 1 << 30;
 
 const COMPRESSION_LEVEL: i32 = 3;
 
-/// Signatures and hashes in hexadecimal repeat short strings by chance, and such a match costs more
-/// than its digits. Ignoring them makes a file an eighth smaller.
+/// The shortest repetition that the compressor encodes as a match. Hexadecimal signatures and
+/// hashes repeat short strings by chance, and such a match takes more space than the literal
+/// digits. Ignoring short matches makes a file an eighth smaller.
 const MIN_MATCH_BYTES: u32 = 7;
 
-/// First number of a frame that decompressors skip (RFC 8878, section 3.1.2).
-const SKIPPABLE_FRAME: u32 = 0x184D_2A50;
+/// The magic number of a frame that decompressors skip (RFC 8878, section 3.1.2).
+const SKIPPABLE_FRAME_MAGIC: u32 = 0x184D_2A50;
 
 const TRAILER_HEAD_BYTES: usize = 8;
 const TABLE_ROW_BYTES: usize = 20;
 const CHECKSUM_BYTES: usize = 4;
 
-/// The file that is being filled.
+/// The segment that is being filled.
 pub(crate) struct SegmentWriter {
     file: PartialFile,
     compressor: Compressor<'static>,
@@ -94,13 +96,14 @@ impl SegmentWriter {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.span.last - self.span.first + 1 >= MAX_BLOCKS || self.file.length() >= FULL_BYTES
+        self.span.last - self.span.first + 1 >= MAX_BLOCKS
+            || self.file.length() >= TARGET_SEGMENT_BYTES
     }
 
     fn write_chunk(&mut self) -> Result<(), FileError> {
         let chunk = mem::take(&mut self.chunk);
-        let plain_bytes = u32::try_from(chunk.lines.len()).unwrap_or(u32::MAX);
-        let frame = if plain_bytes <= MAX_PLAIN_BYTES {
+        let uncompressed_bytes = u32::try_from(chunk.lines.len()).unwrap_or(u32::MAX);
+        let frame = if uncompressed_bytes <= MAX_UNCOMPRESSED_BYTES {
             self.compressor.compress(&chunk.lines)
         } else {
             Err(std::io::ErrorKind::FileTooLarge.into())
@@ -109,9 +112,9 @@ impl SegmentWriter {
         let filter = chunk.log_filter();
 
         self.table.extend(encode_numbers([
-            chunk.blocks,
+            chunk.block_count,
             frame.len() as u32,
-            plain_bytes,
+            uncompressed_bytes,
             crc32c(&frame),
             filter.len() as u32,
         ]));
@@ -121,13 +124,13 @@ impl SegmentWriter {
 
     /// Completes the file, which has at least one block.
     pub(crate) fn seal(mut self) -> Result<SegmentInfo, FileError> {
-        if self.chunk.blocks > 0 {
+        if self.chunk.block_count > 0 {
             self.write_chunk()?;
         }
         let chunks = (self.table.len() / TABLE_ROW_BYTES) as u32;
 
         let trailer_bytes = self.filters.len() + self.table.len() + 2 * CHECKSUM_BYTES;
-        let mut filters = encode_numbers([SKIPPABLE_FRAME, trailer_bytes as u32]);
+        let mut filters = encode_numbers([SKIPPABLE_FRAME_MAGIC, trailer_bytes as u32]);
         filters.extend(&self.filters);
 
         let mut table = self.table;
@@ -146,22 +149,23 @@ impl SegmentWriter {
     }
 }
 
-/// Where a chunk is.
+/// A chunk's location in its segment, decoded from a row of the segment's table.
 pub(crate) struct ChunkInfo {
     pub(crate) heights: RangeInclusive<u64>,
     offset: u64,
     compressed_bytes: u32,
-    plain_bytes: u32,
+    uncompressed_bytes: u32,
     checksum: u32,
     filter_bytes: u32,
 }
 
-/// An open file, whose table was checked.
+/// An open segment, whose table was checked.
 pub(crate) struct Segment {
     file: SealedFile,
     pub(crate) chunks: Vec<ChunkInfo>,
-    /// Offset and length of the trailer head with the filters.
-    filters: (u64, u64),
+    /// Where the trailer head starts. The log filters follow it.
+    trailer_offset: u64,
+    trailer_head_and_filter_bytes: u64,
     filters_checksum: u32,
 }
 
@@ -171,6 +175,7 @@ impl Segment {
         SealedFile::open(directory.join(info.span.file_name(EXTENSION)), info.bytes)
     }
 
+    /// Opens the segment, and reads the table at its end.
     pub(crate) fn open(directory: &Path, info: &SegmentInfo) -> Result<Self, CopyError> {
         let file = Self::file(directory, info)?;
         let rows_bytes = info.chunks as usize * TABLE_ROW_BYTES;
@@ -191,7 +196,7 @@ impl Segment {
             let [
                 blocks,
                 compressed_bytes,
-                plain_bytes,
+                uncompressed_bytes,
                 checksum,
                 filter_bytes,
             ] = decode_numbers(row);
@@ -200,7 +205,7 @@ impl Segment {
                 heights: next_height..=end.saturating_sub(1),
                 offset,
                 compressed_bytes,
-                plain_bytes,
+                uncompressed_bytes,
                 checksum,
                 filter_bytes,
             });
@@ -216,7 +221,8 @@ impl Segment {
         Ok(Self {
             file,
             chunks,
-            filters: (offset, all_filter_bytes),
+            trailer_offset: offset,
+            trailer_head_and_filter_bytes: all_filter_bytes,
             filters_checksum,
         })
     }
@@ -227,14 +233,14 @@ impl Segment {
 
     pub(crate) fn read(&self, info: &ChunkInfo) -> Result<Chunk, CopyError> {
         let frame = self.file.read(info.offset, info.compressed_bytes.into())?;
-        if crc32c(&frame) != info.checksum || info.plain_bytes > MAX_PLAIN_BYTES {
+        if crc32c(&frame) != info.checksum || info.uncompressed_bytes > MAX_UNCOMPRESSED_BYTES {
             return Err(self.damaged());
         }
 
-        let plain = zstd::bulk::decompress(&frame, info.plain_bytes as usize).ok();
+        let plain = zstd::bulk::decompress(&frame, info.uncompressed_bytes as usize).ok();
         let lines = plain.and_then(|plain| String::from_utf8(plain).ok());
         Ok(Chunk {
-            first: *info.heights.start(),
+            first_height: *info.heights.start(),
             lines: lines.ok_or_else(|| self.damaged())?,
         })
     }
@@ -244,8 +250,9 @@ impl Segment {
         &self,
         mut visit: impl FnMut(&ChunkInfo, LogFilter<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (offset, length) = self.filters;
-        let filters = self.file.read(offset, length)?;
+        let filters = self
+            .file
+            .read(self.trailer_offset, self.trailer_head_and_filter_bytes)?;
         if crc32c(&filters) != self.filters_checksum {
             return Err(self.damaged().into());
         }

@@ -13,23 +13,25 @@ use axolotl_files::{At, remove_if_there};
 
 use crate::{
     ChainCopy, CopyError, ProvenBlock,
-    files::PARTIAL,
+    files::PARTIAL_EXTENSION,
     index::{self, Entry},
     manifest::Manifest,
     segment::{self, SegmentWriter},
 };
 
-/// Most entries of an index file that a merge writes: 300 MB, or some seconds. A merge may fall
-/// into the freeze of the old chain, which must not take longer because that chain is old.
+/// The maximum number of entries in a merged index file: 300 MB, which take some seconds to write.
+/// A merge may happen while the old chain is frozen for the migration, and that downtime must not
+/// grow with the length of the chain.
 const MAX_MERGED_ENTRIES: u32 = 1 << 25;
 
 /// The only writer of a copy. Readers see its blocks after [`Self::commit`].
 pub struct CopyWriter {
     directory: PathBuf,
     manifest: Manifest,
-    /// The file for the blocks since the last commit, and their entries for the index.
-    segment: Option<SegmentWriter>,
-    entries: Vec<Entry>,
+    /// The file for the blocks since the last commit.
+    open_segment: Option<SegmentWriter>,
+    /// The index entries of the blocks since the last commit.
+    uncommitted_entries: Vec<Entry>,
     /// Height and hash of the last block that was appended.
     tip: Option<(u64, B256)>,
     _lock: File,
@@ -51,11 +53,13 @@ impl CopyWriter {
             Some(_) => Manifest::new(chain_id),
             None => {
                 // A mount point has `lost+found`, and a crash may have left half a manifest.
-                let is_harmless =
-                    |name: &OsString| name == "lost+found" || has_extension(name, PARTIAL);
+                let is_harmless = |name: &OsString| {
+                    name == "lost+found" || has_extension(name, PARTIAL_EXTENSION)
+                };
                 if !file_names(directory)?.iter().all(is_harmless) {
                     return Err(CopyError::NotEmpty(directory.to_owned()));
                 }
+
                 let manifest = Manifest::new(chain_id);
                 manifest.save(directory)?;
                 manifest
@@ -65,8 +69,8 @@ impl CopyWriter {
         let mut writer = Self {
             directory: directory.to_owned(),
             manifest,
-            segment: None,
-            entries: Vec::new(),
+            open_segment: None,
+            uncommitted_entries: Vec::new(),
             tip: None,
             _lock: lock,
         };
@@ -80,7 +84,7 @@ impl CopyWriter {
         ChainCopy::new(self.directory.clone(), self.manifest.clone())
     }
 
-    /// Returns the height of the block that must come next, unless there is none yet.
+    /// Returns the height of the block that must come next, or `None` if the copy is empty.
     pub fn next_height(&self) -> Option<u64> {
         self.tip.map(|(number, _)| number + 1)
     }
@@ -96,18 +100,18 @@ impl CopyWriter {
             return Err(CopyError::Unlinked(block.number));
         }
 
-        let mut segment = match self.segment.take() {
+        let mut segment = match self.open_segment.take() {
             Some(segment) => segment,
             None => SegmentWriter::create(&self.directory, block.number)?,
         };
         let entries = block.hashes().map(|hash| Entry::new(hash, block.number));
-        self.entries.extend(entries);
+        self.uncommitted_entries.extend(entries);
         self.tip = Some((block.number, block.hash));
         segment
             .push(block)
             .inspect_err(|_| self.discard_uncommitted())?;
 
-        if self.segment.insert(segment).is_full() {
+        if self.open_segment.insert(segment).is_full() {
             self.commit()?;
         }
         Ok(())
@@ -118,7 +122,7 @@ impl CopyWriter {
     /// # Errors
     /// When a file cannot be written. The copy is then as after the last commit.
     pub fn commit(&mut self) -> Result<(), CopyError> {
-        let Some(segment) = self.segment.take() else {
+        let Some(segment) = self.open_segment.take() else {
             return Ok(());
         };
         let outcome = self.add_files(segment);
@@ -126,14 +130,15 @@ impl CopyWriter {
         outcome
     }
 
+    /// Seals the segment, writes its index, and adds both files to the manifest.
     fn add_files(&mut self, segment: SegmentWriter) -> Result<(), CopyError> {
         let mut manifest = self.manifest.clone();
         let segment = segment.seal()?;
         manifest.segments.push(segment);
 
-        // A lookup reads every index file. Merging those of similar size keeps their number
-        // logarithmic, up to the limit of a merge.
-        let entries = mem::take(&mut self.entries);
+        // A lookup reads every index file. Merging files of similar size keeps their number
+        // logarithmic, until they reach `MAX_MERGED_ENTRIES`.
+        let entries = mem::take(&mut self.uncommitted_entries);
         let mut newest = index::write(&self.directory, segment.span, entries)?;
         while let Some(older) = manifest.indexes.pop_if(|older| {
             older.entries / 2 <= newest.entries
@@ -146,8 +151,8 @@ impl CopyWriter {
         self.replace_manifest(manifest)
     }
 
-    /// Removes the blocks above a height, which the old chain has replaced. The blocks that share a
-    /// file with them go too, and must be appended again.
+    /// Removes the blocks above a height, which the old chain has replaced. Only whole segments
+    /// are removed, so lower blocks in the same segment must be appended again.
     ///
     /// # Errors
     /// When the manifest cannot be written.
@@ -156,10 +161,10 @@ impl CopyWriter {
         manifest.segments.retain(|file| file.span.last <= height);
 
         // An index file that reaches beyond the remaining blocks stays, since entries are hints.
-        let last = manifest.segments.last().map(|file| file.span.last);
+        let last_height = manifest.segments.last().map(|file| file.span.last);
         manifest
             .indexes
-            .retain(|file| Some(file.span.first) <= last);
+            .retain(|file| Some(file.span.first) <= last_height);
 
         let outcome = self.replace_manifest(manifest);
         self.discard_uncommitted();
@@ -180,7 +185,7 @@ impl CopyWriter {
             .collect();
 
         for name in file_names(&self.directory)? {
-            if is_name_of_span(&name) && !listed.contains(&name) {
+            if is_segment_or_index_name(&name) && !listed.contains(&name) {
                 remove_if_there(&self.directory.join(name))?;
             }
         }
@@ -190,8 +195,8 @@ impl CopyWriter {
     fn discard_uncommitted(&mut self) {
         let last = self.manifest.segments.last();
         self.tip = last.map(|file| (file.span.last, file.span.hash));
-        self.segment = None;
-        self.entries.clear();
+        self.open_segment = None;
+        self.uncommitted_entries.clear();
     }
 }
 
@@ -205,8 +210,9 @@ fn has_extension(name: &OsString, extension: &str) -> bool {
     Path::new(name).extension() == Some(extension.as_ref())
 }
 
-/// Returns whether a writer has chosen this name. An operator's `backup.tar.zst` must stay.
-fn is_name_of_span(name: &OsString) -> bool {
+/// Returns whether a file name has the form that the writer gives to segments and indexes. Other
+/// files, such as an operator's `backup.tar.zst`, must not be deleted.
+fn is_segment_or_index_name(name: &OsString) -> bool {
     let stem = Path::new(name).file_stem().and_then(|stem| stem.to_str());
     let is_hexadecimal =
         |part: &str| part.len() >= 8 && part.bytes().all(|b| b.is_ascii_hexdigit());

@@ -1,4 +1,5 @@
-//! Where backups are kept: a directory, or `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&credentials=instance`.
+//! The location of backups: a directory, or
+//! `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&credentials=instance`.
 
 use std::{
     fmt,
@@ -8,36 +9,37 @@ use std::{
 
 use reqwest::Url;
 
-/// A place for backups. It holds no secret.
+/// A location for backups. It contains no credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupUrl {
-    /// On this machine.
+    /// A directory on this machine.
     Directory(PathBuf),
-    /// In S3-compatible storage.
+    /// A bucket in S3-compatible storage.
     Bucket(Bucket),
 }
 
-/// A place in S3-compatible storage.
+/// A location in S3-compatible storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bucket {
     /// Name of the bucket.
     pub name: String,
-    /// Path in it, without slashes at its ends.
+    /// Path within the bucket, without leading or trailing slashes.
     pub prefix: String,
-    /// The server, unless it is AWS.
+    /// The URL of the server, or `None` for AWS.
     pub endpoint: Option<String>,
     /// The region.
     pub region: Option<String>,
     /// Whether the cloud's metadata service may be asked for credentials.
     pub uses_instance_role: bool,
-    text: String,
+    /// The whole URL, for display.
+    url_text: String,
 }
 
 impl BackupUrl {
-    /// Reads an argument, which need not be UTF-8 if it is a path.
+    /// Parses a command-line argument, which need not be UTF-8 if it is a path.
     ///
     /// # Errors
-    /// What is wrong with the URL.
+    /// When the argument is a malformed URL. The error says what was expected.
     pub fn of_argument(path: &Path) -> Result<Self, &'static str> {
         path.to_str()
             .map_or_else(|| Ok(Self::Directory(path.to_owned())), str::parse)
@@ -50,9 +52,10 @@ impl FromStr for BackupUrl {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const EXPECTED: &str =
             "expected a directory, or s3://BUCKET/PREFIX (with ?endpoint=https://HOST outside AWS)";
+
         match text.trim().split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => {
-                bucket(rest).map(Self::Bucket)
+                parse_bucket(rest).map(Self::Bucket)
             }
             Some(("file", _)) => {
                 let path = Url::parse(text)
@@ -61,7 +64,8 @@ impl FromStr for BackupUrl {
                 path.map(Self::Directory)
                     .ok_or("expected file:/// and an absolute path")
             }
-            // With a slash missing, a backup that was meant to leave the site would stay on it.
+            // Do not take a mistyped `s3:/bucket` for a directory: a backup that was meant to leave
+            // the site would stay on it.
             None if !text.is_empty() && !text.to_lowercase().starts_with("s3:") => {
                 Ok(Self::Directory(text.into()))
             }
@@ -70,31 +74,34 @@ impl FromStr for BackupUrl {
     }
 }
 
-fn bucket(text: &str) -> Result<Bucket, &'static str> {
+/// Parses the part of a URL that follows `s3://`.
+fn parse_bucket(text: &str) -> Result<Bucket, &'static str> {
     if text.contains('@') {
         return Err("credentials do not belong in the URL; use BACKUP_CREDENTIALS_FILE");
     }
-    let place = text.split_once('?').map_or(text, |(place, _)| place);
-    let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
-    if name.is_empty()
-        || !name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
-    {
+
+    let location = text.split_once('?').map_or(text, |(location, _)| location);
+    let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    let is_valid_name = !name.is_empty() && name.chars().all(is_name_char);
+    if !is_valid_name {
         return Err(
             "expected the bucket's name after s3://; name a server with ?endpoint=https://HOST",
         );
     }
+
     let mut bucket = Bucket {
         name: name.to_owned(),
         prefix: prefix.trim_matches('/').to_owned(),
-        text: format!("s3://{text}"),
+        url_text: format!("s3://{text}"),
         ..Bucket::default()
     };
-    let url = Url::parse(&bucket.text)
+
+    let url = Url::parse(&bucket.url_text)
         .ok()
-        .filter(|url| url.fragment().is_none());
-    for (option, value) in url.ok_or("expected a URL without #")?.query_pairs() {
+        .filter(|url| url.fragment().is_none())
+        .ok_or("expected a URL without #")?;
+    for (option, value) in url.query_pairs() {
         match (&*option, &*value) {
             ("endpoint", url) if is_endpoint(url) => bucket.endpoint = Some(url.to_owned()),
             ("endpoint", _) => {
@@ -108,7 +115,7 @@ fn bucket(text: &str) -> Result<Bucket, &'static str> {
     Ok(bucket)
 }
 
-/// Whether a text is the address of a server.
+/// Returns whether `text` is an `http://` or `https://` URL.
 pub fn is_endpoint(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| ["http", "https"].contains(&url.scheme()))
 }
@@ -117,7 +124,7 @@ impl fmt::Display for BackupUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(path) => path.display().fmt(f),
-            Self::Bucket(bucket) => f.write_str(&bucket.text),
+            Self::Bucket(bucket) => f.write_str(&bucket.url_text),
         }
     }
 }
@@ -127,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_url_reads_back_as_it_is_shown() {
+    fn a_backup_url_round_trips_through_display() {
         let url: BackupUrl = "S3://chain/a/b/?endpoint=http://127.0.0.1:8333&region=eu"
             .parse()
             .unwrap();

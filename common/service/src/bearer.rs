@@ -1,16 +1,16 @@
-//! Bearer tokens (RFC 6750): secrets that callers of HTTP show.
+//! Bearer tokens (RFC 6750): secrets that HTTP clients present to authenticate.
 
 use std::{fmt, str::FromStr};
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use subtle::ConstantTimeEq;
 
-/// Fewest characters of a token.
+/// Minimum length of a token, in characters.
 pub const MIN_TOKEN_LEN: usize = 16;
-/// Most characters of a token.
+/// Maximum length of a token, in characters.
 pub const MAX_TOKEN_LEN: usize = 512;
 
-/// Returns what a request shows.
+/// Returns the token in a request's `Authorization: Bearer` header.
 pub(crate) fn shown(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
@@ -19,12 +19,12 @@ pub(crate) fn shown(headers: &HeaderMap) -> Option<&str> {
         .then_some(token.trim())
 }
 
-/// Why a text is no token.
+/// The error for a text that is not a valid token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {MIN_TOKEN_LEN} to {MAX_TOKEN_LEN} visible characters")]
 pub struct NoToken;
 
-/// A token. Never printed.
+/// A secret token. Its `Debug` output hides the value.
 #[derive(Clone)]
 pub struct BearerToken(String);
 
@@ -37,35 +37,36 @@ impl fmt::Debug for BearerToken {
 impl FromStr for BearerToken {
     type Err = NoToken;
 
-    /// Reads the content of a token's file; white space around the token does not count.
+    /// Parses the content of a token file, ignoring white space around the token.
     fn from_str(text: &str) -> Result<Self, NoToken> {
         let token = text.trim();
-        let fits = (MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&token.len())
+        let is_valid = (MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&token.len())
             && token.bytes().all(|b| b.is_ascii_graphic());
-        fits.then(|| Self(token.to_owned())).ok_or(NoToken)
+        is_valid.then(|| Self(token.to_owned())).ok_or(NoToken)
     }
 }
 
 impl BearerToken {
-    /// Returns whether a request shows this token; takes the same time for every wrong one of its length.
+    /// Returns whether a request presents this token. The comparison takes the same time for every
+    /// wrong token of the right length.
     pub fn is_shown(&self, headers: &HeaderMap) -> bool {
         shown(headers).is_some_and(|token| self.matches(token))
     }
 
-    /// Returns whether `shown` is this token.
-    pub fn matches(&self, shown: &str) -> bool {
-        bool::from(self.0.as_bytes().ct_eq(shown.as_bytes()))
+    /// Returns whether `presented` equals this token.
+    pub fn matches(&self, presented: &str) -> bool {
+        bool::from(self.0.as_bytes().ct_eq(presented.as_bytes()))
     }
 
-    /// Returns the value of the header `Authorization` that shows this token.
+    /// Returns the value of the `Authorization` header that presents this token.
     pub fn header(&self) -> HeaderValue {
-        let value = HeaderValue::try_from(format!("Bearer {}", self.0));
-        let mut value = value.expect("a token has visible characters only");
+        let mut value = HeaderValue::try_from(format!("Bearer {}", self.0))
+            .expect("a token has visible characters only");
         value.set_sensitive(true);
         value
     }
 
-    /// Returns the text, for somebody who may read it.
+    /// Returns the secret in plain text. Pass it only to somebody who is allowed to read it.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_shown_as_the_rfc_says_and_never_printed() {
+    fn a_token_is_presented_as_in_rfc_6750_and_never_printed() {
         let token: BearerToken = "operators-own-token\n".parse().unwrap();
         let is_shown = |value: &str| {
             let value = HeaderValue::from_str(value).unwrap();

@@ -1,7 +1,9 @@
-//! HTTP by a Unix socket in the data directory of a running process: only its owner may use it, who needs no token.
+//! HTTP over a Unix socket in the data directory of a running process. Only the socket's owner may
+//! connect, so no token is needed.
 //!
-//! The process says what it answers there. `PUT /log-level` is answered everywhere: its body is a filter such as
-//! `info,axolotl_engine=debug`, and what is logged changes until the next start.
+//! Each process supplies its own routes. In addition, every process serves `PUT /log-level`, whose
+//! body is a log filter such as `info,axolotl_engine=debug`. The filter applies until the process
+//! restarts.
 
 use std::{
     fs::{self, File},
@@ -29,20 +31,22 @@ use tokio_util::sync::CancellationToken;
 use crate::{http_server::DRAIN_TIMEOUT, telemetry};
 
 /// Name of the socket in the data directory.
-const SOCKET: &str = "control.sock";
-/// Connections that wait to be accepted: far more than the commands of a person, or a registry, open at once.
+const SOCKET_FILE_NAME: &str = "control.sock";
+/// Length of the accept queue: far more connections than an operator's commands, or a registry,
+/// open at once.
 const BACKLOG: u32 = 128;
-/// Path of the call that changes what is logged.
+/// Path of the route that changes the log filter.
 pub const LOG_LEVEL: &str = "/log-level";
-/// Name of a caller of the socket in logs and events.
+/// The name under which any caller of the socket appears in logs and events.
 pub const LOCAL_ACTOR: &str = "local";
 
-/// Path at which a node says which blocks it holds.
+/// Path of the route at which a node reports which blocks it holds.
 pub const HOLDINGS: &str = "/holdings";
 /// Longest path in the address of a Unix socket.
 const MAX_ADDRESS_BYTES: usize = 107;
 
-/// The address of a socket. One with a long path is reached through a descriptor of its directory, for as long as this lives.
+/// The address of a Unix socket. If the socket's path is too long for an address, it is reached
+/// through a file descriptor of its directory, which stays open until this value is dropped.
 #[derive(Debug)]
 pub struct SocketPath {
     path: PathBuf,
@@ -51,14 +55,15 @@ pub struct SocketPath {
 
 impl SocketPath {
     fn new(path: &Path) -> io::Result<Self> {
-        let is_long = path.as_os_str().len() > MAX_ADDRESS_BYTES;
-        let Some((directory, name)) = path.parent().zip(path.file_name()).filter(|_| is_long)
+        let is_too_long = path.as_os_str().len() > MAX_ADDRESS_BYTES;
+        let Some((directory, name)) = path.parent().zip(path.file_name()).filter(|_| is_too_long)
         else {
             return Ok(Self {
                 path: path.to_owned(),
                 _directory: None,
             });
         };
+
         let directory = File::open(directory)?;
         Ok(Self {
             path: Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name),
@@ -66,18 +71,19 @@ impl SocketPath {
         })
     }
 
-    /// Returns a path that fits into an address.
+    /// Returns a path that is short enough for a socket address.
     pub fn path(&self) -> &Path {
         &self.path
     }
 }
 
-/// The process at the other end of the socket, as the kernel reports it. Requests carry it as [`ConnectInfo`].
+/// The process at the other end of the socket, as the kernel reports it. Requests carry this value
+/// as [`ConnectInfo`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketPeer {
-    /// Its user.
+    /// The peer's user ID.
     pub uid: Option<u32>,
-    /// Its process ID.
+    /// The peer's process ID.
     pub pid: Option<u32>,
 }
 
@@ -94,46 +100,49 @@ impl Connected<IncomingStream<'_, UnixListener>> for SocketPeer {
 /// Returns the socket of the process that runs on a data directory.
 ///
 /// # Errors
-/// When none runs there, or this user may not use its socket.
+/// When no process runs there, or this user may not use its socket.
 pub fn find(data_dir: &Path) -> io::Result<SocketPath> {
-    let socket = SocketPath::new(&data_dir.join(SOCKET))?;
+    let socket = SocketPath::new(&data_dir.join(SOCKET_FILE_NAME))?;
     UnixStream::connect(socket.path()).map(|_| socket)
 }
 
-/// Serves the socket until `ending` is cancelled. The caller has the data directory for itself, so a socket that is there
-/// belongs to a process that has ended.
-pub async fn serve(data_dir: PathBuf, routes: Router, ending: CancellationToken) {
-    let path = data_dir.join(SOCKET);
+/// Serves the socket until `shutdown` is cancelled. The caller must have exclusive use of the data
+/// directory, because an existing socket is replaced as the leftover of a process that has exited.
+pub async fn serve(data_dir: PathBuf, routes: Router, shutdown: CancellationToken) {
+    let path = data_dir.join(SOCKET_FILE_NAME);
     let listener = match listen(&path) {
         Ok(listener) => listener,
         Err(error) => {
-            // A file system without sockets.
+            // Some file systems do not support sockets. The process can run without one.
             tracing::warn!(path = %path.display(), %error, "this process cannot be called by a socket while it runs");
-            return ending.cancelled().await;
+            return shutdown.cancelled().await;
         }
     };
+
     let routes = routes
         .route(LOG_LEVEL, put(set_filter))
         .into_make_service_with_connect_info::<SocketPeer>();
     let serving =
-        axum::serve(listener, routes).with_graceful_shutdown(ending.clone().cancelled_owned());
-    let late = async {
-        ending.cancelled().await;
+        axum::serve(listener, routes).with_graceful_shutdown(shutdown.clone().cancelled_owned());
+    let drain_timed_out = async {
+        shutdown.cancelled().await;
         sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        ended = serving.into_future() => {
-            if let Err(error) = ended {
+        result = serving.into_future() => {
+            if let Err(error) = result {
                 tracing::warn!(%error, "the control socket failed");
             }
         }
-        () = late => {}
+        () = drain_timed_out => {}
     }
-    // A socket that stays is replaced at the next start.
+
+    // A failure is harmless: a leftover socket is replaced at the next start.
     let _ = fs::remove_file(&path);
 }
 
-/// Listens at a path, for this user alone. A socket that is there is left from an earlier process, and replaced.
+/// Listens on a socket at `path` that only this user may connect to. An existing socket is taken to
+/// be the leftover of an earlier process, and is replaced.
 ///
 /// # Errors
 /// When the path cannot be used.
@@ -142,9 +151,12 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     let socket = UnixSocket::new_stream()?;
     socket.bind(SocketPath::new(path)?.path())?;
-    // Nobody can connect before it listens, whatever the umask lets others do until here.
+
+    // Restrict the permissions before listening. Nobody can connect until then, so a permissive
+    // umask does no harm.
     fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
     socket.listen(BACKLOG)
 }
@@ -154,8 +166,8 @@ async fn set_filter(
     filter: String,
 ) -> Result<(), (StatusCode, String)> {
     let filter = filter.trim();
-    let set = telemetry::set_filter(filter);
-    set.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+    telemetry::set_filter(filter).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+
     tracing::warn!(
         filter,
         actor = LOCAL_ACTOR,

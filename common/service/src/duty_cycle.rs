@@ -1,50 +1,56 @@
-//! Keeps background work to a share of one core, by pausing in proportion to the time that it worked.
+//! Limits background work to a share of one core, by pausing in proportion to the time worked.
 //!
-//! A low priority would not do: it counts only within one session or cgroup, and not against a container's CPU quota.
-//! Work is measured by the clock, so it also yields to a busy disk or machine.
+//! A low scheduling priority would not suffice: it counts only within one session or cgroup, and
+//! not against a container's CPU quota. Work is measured in wall-clock time, so the pauses also
+//! grow when the disk or the machine is busy.
 
 use std::{
     mem,
     time::{Duration, Instant},
 };
 
-/// Work that is done without a pause: shorter pauses would be mostly overhead.
-const SLICE: Duration = Duration::from_millis(5);
-/// Longest pause: whatever waits for the work must be able to tell a pause from a stall.
+/// The least amount of work between two pauses. Shorter pauses would be mostly overhead.
+const MIN_WORK_SLICE: Duration = Duration::from_millis(5);
+/// The longest pause. It is bounded so that code that waits for the work can tell a pause from a
+/// stall.
 pub const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// The time that one thread has worked since its last pause.
 #[derive(Debug)]
 pub struct DutyCycle {
-    percent: u32,
-    worked: Duration,
-    resumed: Instant,
+    work_percent: u32,
+    worked_since_pause: Duration,
+    resumed_at: Instant,
 }
 
 impl DutyCycle {
-    /// Starts work that may take this share of the time.
+    /// Starts timing work that may take `percent` of the time.
     pub fn new(percent: u8) -> Self {
         Self {
-            percent: percent.clamp(1, 100).into(),
-            worked: Duration::ZERO,
-            resumed: Instant::now(),
+            work_percent: percent.clamp(1, 100).into(),
+            worked_since_pause: Duration::ZERO,
+            resumed_at: Instant::now(),
         }
     }
 
-    /// Calls `wait` with the pause that is due, which may be zero. The time in `wait` does not count as work.
+    /// Calls `wait` with the pause that is due, which may be zero. The time spent in `wait` does
+    /// not count as work.
     pub fn rest<T>(&mut self, wait: impl FnOnce(Duration) -> T) -> T {
-        let pause = self.pause_after(self.resumed.elapsed());
+        let pause = self.pause_after(self.resumed_at.elapsed());
         let outcome = wait(pause);
-        self.resumed = Instant::now();
+        self.resumed_at = Instant::now();
         outcome
     }
 
     fn pause_after(&mut self, work: Duration) -> Duration {
-        self.worked += work;
-        if self.worked < SLICE {
+        self.worked_since_pause += work;
+        if self.worked_since_pause < MIN_WORK_SLICE {
             return Duration::ZERO;
         }
-        (mem::take(&mut self.worked) * (100 - self.percent) / self.percent).min(MAX_PAUSE)
+
+        let worked = mem::take(&mut self.worked_since_pause);
+        let pause_percent = 100 - self.work_percent;
+        (worked * pause_percent / self.work_percent).min(MAX_PAUSE)
     }
 }
 

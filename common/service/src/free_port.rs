@@ -12,7 +12,7 @@ use std::{
 /// moment. So a connection is left on it in the state `TIME_WAIT`.
 ///
 /// # Errors
-/// When `host` is no address of this machine, or no port is free.
+/// When `host` is not an address of this machine, or no port is free.
 pub fn reserve(host: IpAddr) -> io::Result<u16> {
     let listener = TcpListener::bind((host, 0))?;
     let port = listener.local_addr()?.port();

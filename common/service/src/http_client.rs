@@ -1,7 +1,8 @@
-//! The HTTP client of all programs, and which servers it believes.
+//! The HTTP client of all our programs, and the rules for which servers it trusts.
 //!
-//! Every client is made here: `reqwest` by itself would look for cryptography and CA certificates that an image of one program
-//! does not have. The certificates of the system are read when the first server shows one of its own.
+//! Every client is built here. By default, `reqwest` would look for a crypto provider and CA
+//! certificates that a container image with a single program does not have. The system's CA
+//! certificates are read lazily, when the first server presents its certificate.
 
 #[cfg(test)]
 mod tests;
@@ -36,37 +37,42 @@ use crate::{
     user_file,
 };
 
-/// Name in the certificate of every registry, whatever its address is. No public CA issues it: `internal` is nobody's
-/// domain.
+/// The name in every registry's certificate, whatever the registry's address. No public CA issues
+/// a certificate for this name, because nobody owns the domain `internal`.
 pub const REGISTRY_NAME: &str = "registry.axolotl.internal";
 
-/// Returns the SHA-256 of a CA's public key, as `SubjectPublicKeyInfo` (RFC 5280, section 4.1), if it is known.
-type Pin = dyn Fn() -> Option<[u8; 32]> + Send + Sync;
+/// A function that returns the hash of the pinned CA, if one is known: the SHA-256 of the CA's
+/// public key, encoded as `SubjectPublicKeyInfo` (RFC 5280, section 4.1).
+type PinnedCaHashFn = dyn Fn() -> Option<[u8; 32]> + Send + Sync;
 
-/// Subjects of the certificates that the playbooks issue. Those of one machine share their CA and host names, so nothing else
-/// tells them apart.
-const GATEWAY: &str = "Axolotl gateway";
-const NODE: &str = "Axolotl node";
-const REGISTRY: &str = "Axolotl registry";
-const ETCD: &str = "Axolotl etcd";
+/// Subjects of the certificates that the playbooks issue. The certificates of one machine share
+/// their CA and host names, so only the subject tells them apart.
+const GATEWAY_SUBJECT: &str = "Axolotl gateway";
+const NODE_SUBJECT: &str = "Axolotl node";
+const REGISTRY_SUBJECT: &str = "Axolotl registry";
+const ETCD_SUBJECT: &str = "Axolotl etcd";
 
-/// Which servers a client believes.
+/// Which servers a client trusts.
 #[derive(Clone, Default)]
 pub enum Trust {
-    /// As [`Self::Authorities`], with the CAs of the system or of `SSL_CERT_FILE`; where there are none, Mozilla's.
+    /// Like [`Self::Authorities`], with the CAs of the system or of `SSL_CERT_FILE`. If there are
+    /// none, Mozilla's CAs are used.
     #[default]
     System,
-    /// Those with a certificate for their name, or for [`REGISTRY_NAME`], from one of these CAs.
+    /// Servers that have a certificate from one of these CAs, for their own name or for
+    /// [`REGISTRY_NAME`].
     Authorities(Arc<RootCertStore>),
-    /// The registry whose CA has this hash. It is asked for at each handshake; without one, those of [`Self::System`].
-    Registry(Arc<Pin>),
-    /// Those that the function names at each handshake.
+    /// The registry whose CA has the hash that the function returns. The function is called at each
+    /// handshake; if it returns `None`, [`Self::System`] applies.
+    Registry(Arc<PinnedCaHashFn>),
+    /// Servers accepted by the trust that the function returns. It is called at each handshake.
     Reloaded(Arc<dyn Fn() -> Trust + Send + Sync>),
-    /// Those that either of two accepts.
+    /// Servers that either of the two accepts.
     Either(Arc<[Trust; 2]>),
-    /// Those that the inner one accepts, unless their certificate has one of these subjects.
+    /// Servers that the inner trust accepts, unless their certificate has one of these subjects.
     Except(&'static [&'static str], Arc<Trust>),
-    /// All. For questions to a server at an address of this machine, which its certificate does not name.
+    /// Every server. This is for querying a server at an address of this machine that the server's
+    /// certificate does not name.
     Everybody,
 }
 
@@ -85,83 +91,102 @@ impl fmt::Debug for Trust {
 }
 
 /// Returns the usable certificates of a CA file, and logs the others.
-fn usable(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'static>> {
+fn usable_certificates(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'static>> {
     for skipped in &bundle.skipped {
         tracing::warn!("{}: a CA is not trusted: {skipped}", path.display());
     }
     bundle.certificates
 }
 
-/// The value of `SSL_CERT_FILE`, which holds for every client of the process.
+/// The value of `SSL_CERT_FILE`, which applies to every client of the process.
 static SYSTEM_BUNDLE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Names the file of `SSL_CERT_FILE`, so that [`Trust::System`] reads it as any other CA file. Call it before the first handshake.
+/// Records the path in `SSL_CERT_FILE`, so that [`Trust::System`] reads that file like any other CA
+/// file. Call this before the first handshake.
 pub fn set_system_bundle(path: PathBuf) {
     SYSTEM_BUNDLE.get_or_init(|| path);
 }
 
-fn in_system_bundle() -> Vec<CertificateDer<'static>> {
-    let path = SYSTEM_BUNDLE.get();
-    path.map_or_else(Vec::new, |path| usable(Bundle::read_again(path), path))
+fn system_bundle_certificates() -> Vec<CertificateDer<'static>> {
+    SYSTEM_BUNDLE.get().map_or_else(Vec::new, |path| {
+        usable_certificates(Bundle::read_again(path), path)
+    })
 }
 
-fn system() -> Arc<RootCertStore> {
-    static SYSTEM: OnceLock<Arc<RootCertStore>> = OnceLock::new();
-    Arc::clone(SYSTEM.get_or_init(read_system))
+/// Returns the system's CAs, which are read on the first call and then cached.
+fn system_roots() -> Arc<RootCertStore> {
+    static SYSTEM_ROOTS: OnceLock<Arc<RootCertStore>> = OnceLock::new();
+    Arc::clone(SYSTEM_ROOTS.get_or_init(read_system_roots))
 }
 
-fn read_system() -> Arc<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    let mut found = rustls_native_certs::load_native_certs();
-    // That library skips the certificates of a joined file that do not begin a line.
-    for certificate in in_system_bundle() {
-        if !found.certs.contains(&certificate) {
-            found.certs.push(certificate);
+fn read_system_roots() -> Arc<RootCertStore> {
+    let mut native = rustls_native_certs::load_native_certs();
+
+    // In a concatenated file, `rustls_native_certs` skips the certificates that do not begin a
+    // line. Add them from our own reading of the file.
+    for certificate in system_bundle_certificates() {
+        if !native.certs.contains(&certificate) {
+            native.certs.push(certificate);
         }
     }
-    // An image without an operating system has none. An error means that SSL_CERT_FILE is wrong, which must not widen trust.
-    let certificates = match found.certs.is_empty() && found.errors.is_empty() {
-        true => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
-        false => found.certs,
+
+    // A container image without an operating system has no CAs, so fall back to Mozilla's. Do not
+    // fall back after an error: it means that SSL_CERT_FILE is wrong, which must not widen trust.
+    let has_no_system_cas = native.certs.is_empty() && native.errors.is_empty();
+    let certificates = if has_no_system_cas {
+        webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()
+    } else {
+        native.certs
     };
+
+    let mut roots = RootCertStore::empty();
     let (known, unusable) = roots.add_parsable_certificates(certificates);
-    tracing::debug!(known, unusable, errors = ?found.errors, "the system's CAs");
+    tracing::debug!(known, unusable, errors = ?native.errors, "the system's CAs");
     Arc::new(roots)
 }
 
 impl Trust {
-    /// Returns trust in the CAs that `SSL_CERT_FILE` has now. [`Self::System`] keeps those that it read first. Returns `None` if
-    /// the variable names no regular file.
+    /// Returns trust in the CAs that `SSL_CERT_FILE` currently holds, whereas [`Self::System`]
+    /// keeps the CAs that it read first. Returns `None` if the variable names no regular file.
     pub fn system_bundle_now() -> Option<Self> {
         let is_file = SYSTEM_BUNDLE.get()?.is_file();
-        is_file.then(|| Self::Authorities(read_system()))
+        is_file.then(|| Self::Authorities(read_system_roots()))
     }
 
-    /// Returns trust in the system's CAs, and in any that this one has certificates of.
+    /// Returns trust in the system's CAs, plus the CAs of `self` if it is [`Self::Authorities`].
     #[must_use]
     pub fn with_system(self) -> Self {
-        let Self::Authorities(own) = self else {
+        let Self::Authorities(own_roots) = self else {
             return Self::System;
         };
-        let mut roots = RootCertStore::clone(&system());
-        roots.extend(own.roots.iter().cloned());
+
+        let mut roots = RootCertStore::clone(&system_roots());
+        roots.extend(own_roots.roots.iter().cloned());
         Self::Authorities(Arc::new(roots))
     }
 
-    /// Narrows the trust to a registry. Otherwise a gateway that took a stopped replica's port would be sent the admin token.
+    /// Narrows the trust to a registry. Otherwise a gateway that took a stopped replica's port
+    /// would be sent the admin token.
     #[must_use]
     pub fn for_registry(self) -> Self {
-        Self::Except(&[GATEWAY, NODE, ETCD], Arc::new(self))
+        Self::Except(
+            &[GATEWAY_SUBJECT, NODE_SUBJECT, ETCD_SUBJECT],
+            Arc::new(self),
+        )
     }
 
-    /// Narrows the trust to etcd. Otherwise a gateway that took a stopped member's port could serve a forged store.
+    /// Narrows the trust to etcd. Otherwise a gateway that took a stopped member's port could serve
+    /// a forged store.
     #[must_use]
     pub fn for_etcd(self) -> Self {
-        Self::Except(&[GATEWAY, NODE, REGISTRY], Arc::new(self))
+        Self::Except(
+            &[GATEWAY_SUBJECT, NODE_SUBJECT, REGISTRY_SUBJECT],
+            Arc::new(self),
+        )
     }
 
-    /// Returns trust in what a file names: CA certificates (PEM), or, where there are none, the CA whose hash `hash_in` finds in
-    /// the text.
+    /// Returns trust in the CA certificates (PEM) of a file. If the file has none, returns trust in
+    /// the CA whose hash `hash_in` finds in the file's text.
     ///
     /// # Errors
     /// When the file cannot be read or names no CA.
@@ -177,7 +202,7 @@ impl Trust {
         let first_skipped = bundle.skipped.first().copied();
 
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(usable(bundle, path));
+        roots.add_parsable_certificates(usable_certificates(bundle, path));
         if !roots.is_empty() {
             return Ok(Self::Authorities(Arc::new(roots)));
         }
@@ -192,23 +217,25 @@ impl Trust {
         Ok(Self::Registry(Arc::new(move || Some(hash))))
     }
 
-    /// As [`Self::from_file`], but each handshake reads the file again, unless it is a pipe.
+    /// Works like [`Self::from_file`], but rereads the file at each handshake unless it is a pipe.
     ///
     /// # Errors
-    /// When the file cannot be read or names no CA now.
+    /// When the file cannot be read or names no CA at the time of this call.
     pub fn following(
         path: PathBuf,
         hash_in: fn(&str) -> Option<[u8; 32]>,
     ) -> Result<Self, CertificateFault> {
-        let first = Self::from_file(&path, hash_in)?;
-        Ok(first.reloaded_by(move || {
-            let read = path.is_file().then(|| Self::from_file(&path, hash_in))?;
-            read.inspect_err(|fault| tracing::warn!("the previous CAs stay in use: {fault}"))
+        let initial = Self::from_file(&path, hash_in)?;
+        Ok(initial.reloaded_by(move || {
+            let reloaded = path.is_file().then(|| Self::from_file(&path, hash_in))?;
+            reloaded
+                .inspect_err(|fault| tracing::warn!("the previous CAs stay in use: {fault}"))
                 .ok()
         }))
     }
 
-    /// Returns trust that `read` replaces at each handshake. While that returns `None`, the last value stays.
+    /// Returns trust that `read` replaces at each handshake. When `read` returns `None`, the
+    /// previous trust stays in use.
     #[must_use]
     pub fn reloaded_by(self, read: impl Fn() -> Option<Self> + Send + Sync + 'static) -> Self {
         let last = Mutex::new(self);
@@ -222,12 +249,13 @@ impl Trust {
     }
 }
 
-/// Returns the hash of a CA's public key.
-fn hash_of(roots: &RootCertStore) -> Option<[u8; 32]> {
+/// Returns the hash of the public key of the first CA in `roots`.
+fn public_key_hash(roots: &RootCertStore) -> Option<[u8; 32]> {
     let anchor = roots.roots.first()?;
     let key: &[u8] = anchor.subject_public_key_info.as_ref();
-    // The anchor has the content of the sequence without its head. Keys of registries are short enough for a length of one
-    // byte.
+
+    // The trust anchor holds the content of the DER sequence without its header, so put the tag
+    // (0x30) and the length back. The keys of registries are short enough for a one-byte length.
     let length = u8::try_from(key.len())
         .ok()
         .filter(|length| *length < 128)?;
@@ -235,32 +263,33 @@ fn hash_of(roots: &RootCertStore) -> Option<[u8; 32]> {
     Some(hasher.chain_update(key).finalize().into())
 }
 
-/// Returns the CA with this hash, if the server sent it.
-fn pinned(hash: [u8; 32], sent: &[CertificateDer<'_>]) -> Option<RootCertStore> {
-    sent.iter().find_map(|certificate| {
+/// Returns the CA with this hash, if it is among the certificates that the server sent.
+fn find_pinned_ca(hash: [u8; 32], certificates: &[CertificateDer<'_>]) -> Option<RootCertStore> {
+    certificates.iter().find_map(|certificate| {
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone().into_owned()).ok()?;
-        (hash_of(&roots)? == hash).then_some(roots)
+        (public_key_hash(&roots)? == hash).then_some(roots)
     })
 }
 
-/// What a server shows.
-struct Shown<'a> {
-    certificate: &'a CertificateDer<'a>,
-    others: &'a [CertificateDer<'a>],
+/// The certificates that a server presents in a handshake, and the time at which to verify them.
+struct PresentedChain<'a> {
+    end_entity: &'a CertificateDer<'a>,
+    intermediates: &'a [CertificateDer<'a>],
     now: UnixTime,
 }
 
-impl Shown<'_> {
+impl PresentedChain<'_> {
     fn verify(
         &self,
         roots: Arc<RootCertStore>,
         name: &ServerName<'_>,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-        // There are no CAs at all.
-        let verifier = verifier.map_err(|_| CertificateError::UnknownIssuer)?;
-        verifier.verify_server_cert(self.certificate, self.others, name, &[], self.now)
+        // Building the verifier fails if there are no CAs at all.
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider())
+            .build()
+            .map_err(|_| CertificateError::UnknownIssuer)?;
+        verifier.verify_server_cert(self.end_entity, self.intermediates, name, &[], self.now)
     }
 
     fn verify_registry(
@@ -271,14 +300,14 @@ impl Shown<'_> {
         self.verify(roots, &name)
     }
 
-    /// Accepts the name by which the server was called, or that of a registry.
-    fn verify_either(
+    /// Accepts a certificate for the name by which the server was called, or for [`REGISTRY_NAME`].
+    fn verify_name_or_registry(
         &self,
         roots: Arc<RootCertStore>,
         name: &ServerName<'_>,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let by_name = self.verify(Arc::clone(&roots), name);
-        by_name.or_else(|error| self.verify_registry(roots).map_err(|_| error))
+        self.verify(Arc::clone(&roots), name)
+            .or_else(|error| self.verify_registry(roots).map_err(|_| error))
     }
 }
 
@@ -291,31 +320,42 @@ impl ServerCertVerifier for Trust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let shown = Shown {
-            certificate: end_entity,
-            others: intermediates,
+        let chain = PresentedChain {
+            end_entity,
+            intermediates,
             now,
         };
-        let ask = |trust: &Self| {
+        let verify_with = |trust: &Self| {
             trust.verify_server_cert(end_entity, intermediates, server_name, &[], now)
         };
+
         match self {
-            Self::System => shown.verify_either(system(), server_name),
-            Self::Authorities(roots) => shown.verify_either(Arc::clone(roots), server_name),
-            Self::Registry(pin) => match pin() {
-                Some(hash) => match pinned(hash, intermediates) {
-                    Some(roots) => shown.verify_registry(Arc::new(roots)),
+            Self::System => chain.verify_name_or_registry(system_roots(), server_name),
+            Self::Authorities(roots) => {
+                chain.verify_name_or_registry(Arc::clone(roots), server_name)
+            }
+            Self::Registry(pinned_hash) => match pinned_hash() {
+                Some(hash) => match find_pinned_ca(hash, intermediates) {
+                    Some(roots) => chain.verify_registry(Arc::new(roots)),
                     None => Err(CertificateError::UnknownIssuer.into()),
                 },
-                None => shown.verify_either(system(), server_name),
+                None => chain.verify_name_or_registry(system_roots(), server_name),
             },
-            Self::Reloaded(current) => ask(&current()),
-            Self::Either(both) => ask(&both[0]).or_else(|error| ask(&both[1]).map_err(|_| error)),
-            Self::Except(subjects, inner) => {
-                let (verified, subject) = (ask(inner)?, fields::plain_subject(end_entity));
-                match subjects.iter().any(|one| subject == Some(one.as_bytes())) {
-                    true => Err(CertificateError::ApplicationVerificationFailure.into()),
-                    false => Ok(verified),
+            Self::Reloaded(current_trust) => verify_with(&current_trust()),
+            Self::Either(both) => {
+                verify_with(&both[0]).or_else(|error| verify_with(&both[1]).map_err(|_| error))
+            }
+            Self::Except(excluded_subjects, inner) => {
+                let verified = verify_with(inner)?;
+
+                let subject = fields::plain_subject(end_entity);
+                let is_excluded = excluded_subjects
+                    .iter()
+                    .any(|excluded| subject == Some(excluded.as_bytes()));
+                if is_excluded {
+                    Err(CertificateError::ApplicationVerificationFailure.into())
+                } else {
+                    Ok(verified)
                 }
             }
             Self::Everybody => Ok(ServerCertVerified::assertion()),
@@ -349,17 +389,17 @@ impl ServerCertVerifier for Trust {
     }
 }
 
-/// Returns the builder of a client that believes the servers that the system knows.
+/// Returns the builder of a client that trusts the system's CAs.
 pub fn builder() -> ClientBuilder {
     trusting(Trust::System)
 }
 
-/// Returns the builder of a client that believes these servers.
+/// Returns the builder of a client that trusts the servers that `trust` accepts.
 pub fn trusting(trust: Trust) -> ClientBuilder {
     identified(trust, None)
 }
 
-/// As [`trusting`], for servers that may ask for a client certificate.
+/// Returns a builder like [`trusting`], for servers that may ask for a client certificate.
 #[allow(clippy::disallowed_methods, reason = "this is the place")]
 pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuilder {
     let config = ClientConfig::builder_with_provider(provider())
@@ -371,34 +411,40 @@ pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuild
         Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
         None => config.with_no_client_auth(),
     };
+
     // A resumed session checks no certificate, and so would outlive a replaced CA or identity.
     config.resumption = Resumption::disabled();
+
     reqwest::Client::builder()
         .tls_backend_preconfigured(config)
         .dns_resolver(dns::Resolver)
 }
 
-/// A client certificate and its key in PEM files. Each handshake reads them, so a renewal needs no restart.
+/// A client certificate and its key in PEM files. Each handshake reads the files, so a renewal
+/// needs no restart.
 #[derive(Clone, Debug)]
 pub struct ClientIdentity {
-    certificate: PathBuf,
-    key: PathBuf,
+    certificate_path: PathBuf,
+    key_path: PathBuf,
 }
 
 impl ClientIdentity {
-    /// Checks the files.
+    /// Creates an identity, after checking that its files are usable.
     ///
     /// # Errors
-    /// When they cannot be read, or do not belong together.
+    /// When the files cannot be read, or do not belong together.
     pub fn from_files(certificate: PathBuf, key: PathBuf) -> Result<Self, CertificateFault> {
         read_pair(&certificate, &key)?;
-        Ok(Self { certificate, key })
+        Ok(Self {
+            certificate_path: certificate,
+            key_path: key,
+        })
     }
 }
 
 impl ResolvesClientCert for ClientIdentity {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        read_pair(&self.certificate, &self.key)
+        read_pair(&self.certificate_path, &self.key_path)
             .inspect_err(|error| tracing::warn!(%error, "cannot read the client certificate"))
             .ok()
             .map(Arc::new)
@@ -409,7 +455,7 @@ impl ResolvesClientCert for ClientIdentity {
     }
 }
 
-/// Reads the body of a response; `None` as soon as it exceeds `max_bytes`.
+/// Reads the body of a response. Returns `None` as soon as the body exceeds `max_bytes`.
 ///
 /// # Errors
 /// When the connection fails or times out.
@@ -417,7 +463,7 @@ pub async fn read_body(response: Response, max_bytes: usize) -> reqwest::Result<
     read_body_counting(response, max_bytes, |_| {}).await
 }
 
-/// As [`read_body`], and passes the length of each piece to `count` when it arrives.
+/// Reads a body like [`read_body`], and passes the length of each chunk to `count` on arrival.
 ///
 /// # Errors
 /// As [`read_body`].
@@ -437,20 +483,24 @@ pub async fn read_body_counting(
     Ok(Some(body))
 }
 
-/// Returns the cause of a failed call where the error itself hides it: a certificate, or a silent name server.
+/// Returns the cause of a failed call if the error's own message hides it: a TLS problem, or a name
+/// server that does not respond.
 pub fn diagnose(error: &reqwest::Error) -> Option<String> {
     if let Some(fault) = ServerFault::behind(error) {
         return Some(fault.to_string());
     }
+
     let url = error.url().filter(|_| error.is_timeout())?;
     dns::unanswered(url.as_str()).map(|lookup| lookup.to_string())
 }
 
-/// Returns the innermost cause of a failed call, such as "Connection refused", or the advice for a [`ServerFault`].
+/// Returns the innermost cause of a failed call, such as "Connection refused", or the advice for a
+/// [`ServerFault`].
 pub fn root_cause(error: &reqwest::Error) -> String {
     if let Some(cause) = diagnose(error) {
         return cause;
     }
+
     let mut cause: &dyn Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;
@@ -458,38 +508,38 @@ pub fn root_cause(error: &reqwest::Error) -> String {
     cause.to_string()
 }
 
-/// Why a client does not believe a server, or does not understand it.
+/// Why the TLS handshake with a server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ServerFault {
-    /// Its certificate comes from another CA.
+    /// The server's certificate comes from another CA.
     #[error(
         "its certificate comes from a CA that is not trusted here; is it the right server? If so, specify \
          its CA, or copy its join token again"
     )]
     OtherCa,
-    /// Its certificate is for other names.
+    /// The server's certificate is for other names.
     #[error("its certificate is for another name; call it by a name that the certificate has")]
     OtherName,
-    /// Its certificate was issued to another service.
+    /// The server's certificate was issued to another service.
     #[error(
         "its certificate belongs to another service of the site; check the port, and what listens on it there"
     )]
     OtherService,
-    /// Its certificate has expired.
+    /// The server's certificate has expired.
     #[error("its certificate has expired; renew it there, or correct the clock of this machine")]
     Expired,
-    /// Its certificate is not valid yet.
+    /// The server's certificate is not valid yet.
     #[error(
         "its certificate is not valid yet; correct the clock of this machine, or of the server's"
     )]
     NotYetValid,
-    /// It speaks plain HTTP.
+    /// The server speaks plain HTTP.
     #[error("it does not speak TLS on this port; specify its TLS port, or use http://")]
     Plain,
-    /// It speaks only versions of TLS that are broken.
+    /// The server speaks only versions of TLS that are broken.
     #[error("it speaks no TLS later than 1.1; update it")]
     OldVersion,
-    /// It requires a client certificate, or another one.
+    /// The server requires a client certificate, and got none that it accepts.
     #[error("it requires a client certificate from a CA that it trusts")]
     RefusesClient,
 }
@@ -500,11 +550,12 @@ impl ServerFault {
         let mut cause = Some(error);
         while let Some(error) = cause {
             if let Some(error) = error.downcast_ref::<rustls::Error>() {
-                return Self::of(error);
+                return Self::from_tls_error(error);
             }
-            // An I/O error skips what it wraps when it is asked for its source.
-            let wrapped = error.downcast_ref::<io::Error>();
-            cause = match wrapped.and_then(io::Error::get_ref) {
+
+            // `io::Error::source` skips the error that it wraps, so use `get_ref` to see that one.
+            let io_error = error.downcast_ref::<io::Error>();
+            cause = match io_error.and_then(io::Error::get_ref) {
                 Some(wrapped) => Some(wrapped),
                 None => error.source(),
             };
@@ -512,7 +563,7 @@ impl ServerFault {
         None
     }
 
-    fn of(error: &rustls::Error) -> Option<Self> {
+    fn from_tls_error(error: &rustls::Error) -> Option<Self> {
         Some(match error {
             rustls::Error::InvalidCertificate(why) => match why {
                 CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -543,14 +594,14 @@ impl ServerFault {
     }
 }
 
-/// Whether a URL names this machine by a loopback address.
+/// Returns whether a URL names this machine by a loopback address.
 pub fn is_loopback(url: &str) -> bool {
-    let is_it = |host: &str| {
+    let is_loopback_host = |host: &str| {
         host == "localhost"
             || host
                 .trim_matches(['[', ']'])
                 .parse::<IpAddr>()
                 .is_ok_and(|ip| ip.is_loopback())
     };
-    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_it))
+    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_loopback_host))
 }

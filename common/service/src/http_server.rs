@@ -1,22 +1,24 @@
 //! One accept loop for HTTP/1, with the bounds that keep a listener usable under hostile load.
 //!
 //! ```text
-//! accept ─▶ place (connections) ─▶ write_deadline ─▶ handshake ─▶ hyper ─▶ routes (body)
+//! accept ─▶ slot (connections) ─▶ write_deadline ─▶ handshake ─▶ hyper ─▶ routes (body)
 //! ```
 //!
 //! Guarantees, for every listener:
-//! - A connection has a place in a bounded table ([`Connections`]). When places run out, the connection
-//!   that has been idle longest is closed; one that is being answered, or has a stream open, is not.
-//! - Handshake and head of a request have a deadline, so has the body ([`BodyBudget`]), and a client must
-//!   keep taking what is written to it ([`ClientStream`]).
-//! - A connection begins no further request while its client leaves an answer unread.
-//! - A request has an [id](crate::request_id), in the span of its log lines and in its answer.
-//! - At the end, requests under way have [`DRAIN_TIMEOUT`]; then their connections are closed.
+//! - Each connection holds a slot in a bounded table ([`Connections`]). When slots run out, the
+//!   connection that has been idle longest is closed, rather than one that is being answered or has
+//!   a stream open.
+//! - The handshake, the request head and the request body ([`BodyBudget`]) each have a deadline,
+//!   and a client must keep reading what is written to it ([`ClientStream`]).
+//! - A connection starts no further request while its client leaves a response unread.
+//! - Each request has an [id](crate::request_id), in the span of its log lines and in its response.
+//! - At shutdown, requests in flight get [`DRAIN_TIMEOUT`]; then their connections are closed.
 //!
-//! HTTP is spoken over whatever the handshake returns: the connection itself ([`HttpServer::serve`]), or
-//! a wrapper such as TLS ([`HttpServer::serve_tls`]). A connection has its place before the handshake, and counts as idle
-//! until its first request: so handshakes are bounded like idle connections, and make room like them. A request may turn
-//! its connection into a [`websocket`], which keeps the place and the write deadline.
+//! HTTP runs over whatever the handshake returns: the connection itself ([`HttpServer::serve`]), or
+//! a wrapper such as TLS ([`HttpServer::serve_tls`]). A connection gets its slot before the
+//! handshake, and counts as idle until its first request. Handshakes are therefore bounded and
+//! evicted like idle connections. A request may upgrade its connection to a [`websocket`], which
+//! keeps the slot and the write deadline.
 
 mod body;
 mod connections;
@@ -57,20 +59,20 @@ use crate::{
     tls::ServerTls,
 };
 
-/// Most header lines of a request: browsers send about twenty, the clients of a chain about ten.
+/// Maximum number of headers in a request. Browsers send about twenty, chain clients about ten.
 const MAX_HEADERS: usize = 64;
-/// Read buffer of a connection, bytes; also bounds the head of a request.
+/// Maximum size of a connection's read buffer, which also bounds the request head.
 const MAX_BUFFER_BYTES: usize = 64 << 10;
-/// Bytes of an unread answer that the kernel buffers (it takes twice as much memory). Set explicitly, because the
-/// buffer would grow to megabytes by itself; enough for 2 MB/s over 100 ms.
+/// Bytes of an unread response that the kernel buffers, using twice as much memory. This is enough
+/// for 2 MB/s over 100 ms. Without an explicit size, the buffer would grow to megabytes.
 const SEND_BUFFER_BYTES: u32 = 128 << 10;
-/// Connections that wait to be accepted. With the usual short queue, clients of a burst run into the kernel's retry
-/// after one second.
+/// Length of the accept queue. With the usual short queue, clients that connect in a burst would
+/// have to wait one second for the kernel's retry.
 const BACKLOG: u32 = 1_024;
-/// Pause after a failed accept, so that a lack of file descriptors does not spin.
+/// Pause after a failed accept, so that the loop does not spin when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Grace period for requests under way when the server shuts down: less than half of the 8 s that a process has for
-/// its whole shutdown.
+/// Grace period for requests in flight when the server shuts down: less than half of the 8 s that a
+/// process has for its whole shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens a listener whose queue holds a burst of new connections.
@@ -94,28 +96,29 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 pub struct HttpServer {
     /// Name of the server in log lines, such as "JSON-RPC".
     pub name: &'static str,
-    /// Table of the server's connections. Handlers find their connection as a request extension of type
-    /// [`Connection`].
+    /// Table of the server's connections. Handlers find their connection as a request extension of
+    /// type [`Connection`].
     pub connections: Arc<Connections>,
-    /// Timeout for a handshake and for the head of a request; also the longest idle time between requests.
+    /// Timeout for a handshake and for the head of a request; also the longest idle time between
+    /// requests.
     pub head_timeout: Duration,
-    /// Time within which a client must take a part of its answer; see [`ClientStream`].
+    /// Time within which a client must read a part of its response; see [`ClientStream`].
     pub write_timeout: Duration,
 }
 
 impl HttpServer {
-    /// Serves `routes` over plain HTTP until `shutdown`, then lets requests under way complete.
+    /// Serves `routes` over plain HTTP until `shutdown`, then lets requests in flight complete.
     pub fn serve(
         self,
         listener: TcpListener,
         routes: Router,
         shutdown: CancellationToken,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        let plain = |stream: ClientStream| ready(Ok(stream));
-        Box::pin(self.serve_over(listener, plain, routes, shutdown))
+        let no_handshake = |stream: ClientStream| ready(Ok(stream));
+        Box::pin(self.serve_over(listener, no_handshake, routes, shutdown))
     }
 
-    /// As [`Self::serve`], over TLS. The certificate is kept up to date meanwhile.
+    /// Serves like [`Self::serve`], but over TLS, and keeps the certificate up to date meanwhile.
     pub fn serve_tls(
         self,
         listener: TcpListener,
@@ -133,7 +136,7 @@ impl HttpServer {
         })
     }
 
-    /// As [`Self::serve`], over the stream that `handshake` makes of a connection.
+    /// Serves like [`Self::serve`], over the stream that `handshake` returns for each connection.
     pub async fn serve_over<S, F>(
         self,
         listener: TcpListener,
@@ -150,8 +153,9 @@ impl HttpServer {
             head_timeout,
             write_timeout,
         } = self;
-        let conversations = TaskTracker::new();
+        let connection_tasks = TaskTracker::new();
         let mut warnings = LogThrottle::default();
+
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -161,6 +165,7 @@ impl HttpServer {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
+                    // File descriptors may have run out, so free one.
                     let closed_idle = connections.make_room();
                     warnings.log(|| {
                         tracing::warn!(%error, closed_idle, "{name}: a connection could not be accepted; raise the open file limit if this \
@@ -170,32 +175,42 @@ impl HttpServer {
                     continue;
                 }
             };
-            let Some(place) = connections.admit(peer.ip().to_canonical()) else {
+
+            let Some(permit) = connections.admit(peer.ip().to_canonical()) else {
                 let open = connections.len();
                 warnings.log(|| {
                     tracing::warn!(open, %peer, "{name}: all connections are busy; a new one was refused");
                 });
                 continue;
             };
-            // Answers are small and clients wait for them; a failure only costs time.
+
+            // Disable Nagle's algorithm, because responses are small and clients wait for them.
+            // Failing to do so only costs latency.
             let _ = stream.set_nodelay(true);
-            let connection = place.connection().clone();
-            let stream = ClientStream::new(stream, write_timeout, connection.unread());
+            let connection = permit.connection().clone();
+            let stream = ClientStream::new(stream, write_timeout, connection.write_stall());
             let handshake = handshake(stream);
-            let (routes, shutdown) = (routes.clone(), shutdown.clone());
-            conversations.spawn(async move {
+
+            let routes = routes.clone();
+            let shutdown = shutdown.clone();
+            connection_tasks.spawn(async move {
                 tokio::select! {
                     biased;
-                    () = converse(connection, handshake, head_timeout, routes, shutdown) => {}
-                    () = place.evicted() => {
+                    () = serve_connection(connection, handshake, head_timeout, routes, shutdown) => {}
+                    () = permit.evicted() => {
                         tracing::debug!(%peer, "{name}: a connection was closed to make room");
                     }
                 }
             });
         }
+
+        // Stop accepting connections, and give the requests in flight time to finish.
         drop(listener);
-        conversations.close();
-        if timeout(DRAIN_TIMEOUT, conversations.wait()).await.is_err() {
+        connection_tasks.close();
+        if timeout(DRAIN_TIMEOUT, connection_tasks.wait())
+            .await
+            .is_err()
+        {
             let closed = connections.close_all();
             tracing::warn!(
                 closed,
@@ -205,8 +220,9 @@ impl HttpServer {
     }
 }
 
-/// Answers the requests of one connection until it ends, and then runs what they began.
-async fn converse<S>(
+/// Serves the HTTP requests of one connection. If a request upgraded the connection, then runs its
+/// WebSocket session.
+async fn serve_connection<S>(
     connection: Connection,
     handshake: impl Future<Output = io::Result<S>>,
     head_timeout: Duration,
@@ -220,16 +236,20 @@ async fn converse<S>(
         Ok(Err(error)) => return tracing::debug!(%error, "a handshake failed"),
         Err(_) => return tracing::debug!("handshake timed out"),
     };
-    let served = connection.clone();
+
+    let request_connection = connection.clone();
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         let id = RequestId::of(request.headers());
-        request.extensions_mut().insert(served.clone());
+        request.extensions_mut().insert(request_connection.clone());
         request.extensions_mut().insert(id.clone());
-        let (routes, unread) = (routes.clone(), served.unread());
+
+        let routes = routes.clone();
+        let write_stall = request_connection.write_stall();
         async move {
-            // Pipelined requests wait until the client has taken the answers before them.
-            unread.none_waiting().await;
-            // Of the highest level, so that no filter takes the id from a line that it shows.
+            // A pipelined request waits until the client has read the earlier responses.
+            write_stall.wait_until_cleared().await;
+
+            // The span has the highest level, so that no log filter shows a line without its id.
             let span = tracing::error_span!("request", %id);
             let mut response = routes.oneshot(request).instrument(span).await?;
             if let Ok(id) = HeaderValue::from_str(id.as_str()) {
@@ -238,6 +258,7 @@ async fn converse<S>(
             Ok::<_, Infallible>(response)
         }
     });
+
     let http = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(head_timeout)
@@ -246,16 +267,17 @@ async fn converse<S>(
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     let mut http = pin!(http);
-    let ended = tokio::select! {
+    let result = tokio::select! {
         biased;
-        ended = http.as_mut() => ended,
+        result = http.as_mut() => result,
         () = shutdown.cancelled() => {
             http.as_mut().graceful_shutdown();
             http.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(%error, "connection closed");
     }
+
     connection.run_session().await;
 }

@@ -1,11 +1,12 @@
-//! One HTTP URL in a setting, or a directory in its place.
+//! Parses a setting that holds one HTTP URL, or a directory instead of a URL.
 
 use std::path::{Path, PathBuf};
 
 use reqwest::Url;
 
-/// Parses an `http://` or `https://` URL; `None` for any other text, and for several URLs. The parser alone would take the
-/// second one for a part of the first one's path, and calls would go to an address that nobody meant.
+/// Parses an `http://` or `https://` URL. Returns `None` for any other text, including a list of
+/// URLs: `Url::parse` alone would take the second URL for a part of the first one's path, and calls
+/// would go to an address that nobody meant.
 pub fn parse(text: &str) -> Option<Url> {
     let text = text.trim();
     let is_separator = |c: char| c.is_whitespace() || c == ',' || c == ';';

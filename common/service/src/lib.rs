@@ -3,17 +3,17 @@
 //! | module | holds |
 //! |---|---|
 //! | [`basic_auth`] | passwords in requests and URLs |
-//! | [`bearer`] | tokens that callers of HTTP show |
+//! | [`bearer`] | tokens that HTTP clients present |
 //! | [`besu_probe`] | Besu's answer to health checks |
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
-//! | [`dns`] | name lookups that pass over a slow name server |
+//! | [`dns`] | name lookups that bypass a slow name server |
 //! | [`duty_cycle`] | background work that keeps to a share of a core |
 //! | [`free_port`] | a port for a process that is about to start |
 //! | [`host_names`] | names by which browsers may call a server |
-//! | [`http_client`] | calls to other servers, and which of them are believed |
+//! | [`http_client`] | calls to other servers, and which of them are trusted |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
 //! | [`http_url`] | one URL in a setting |
-//! | [`log_files`] | their rotation |
+//! | [`log_files`] | opening and rotating log files |
 //! | [`on_demand`] | a broadcast whose producer runs only while somebody subscribes |
 //! | [`signals`] | which signals stop a service |
 //! | [`telemetry`] | log output |
@@ -21,14 +21,14 @@
 //! | [`password`] | passwords in files |
 //! | [`origins`] | which web pages may call a server |
 //! | [`outbound`] | the proxy for calls to upstreams and old nodes |
-//! | [`pem`] | certificates and keys in files that people have joined |
+//! | [`pem`] | certificates and keys in concatenated PEM files |
 //! | [`tls`] | certificates and handshakes of servers |
 //! | [`prefer`] | short answers for clients that poll |
 //! | [`proc_fs`] | what Linux reports about processes |
 //! | [`refusals`] | counts and log lines of refused credentials |
 //! | [`registry_urls`] | failover of a client between registry replicas |
 //! | [`request_id`] | ids of requests, in log lines and answers |
-//! | [`traces`] | spans on their way to a collector |
+//! | [`traces`] | export of spans to a collector |
 //! | [`rpc_access`] | who may call JSON-RPC, and which methods |
 //! | [`url_secrets`] | keys in the URL of a node, kept out of messages |
 //! | [`watchdog`] | keep-alive notifications for systemd |

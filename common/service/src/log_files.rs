@@ -1,4 +1,4 @@
-//! Opens log files, and keeps them small: a large one is moved aside, and one older file is kept.
+//! Opens log files, and rotates them when they grow large. One older file is kept per log.
 
 use std::{
     fs::{self, File},
@@ -10,13 +10,13 @@ use std::{
 
 use rustix::fs::{OFlags, fcntl_getfl};
 
-/// Bytes of a log file above which it is rotated: with the older one, 32 MiB for each process.
+/// The size above which a log file is rotated. With the older file, that makes 32 MiB per process.
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// Interval at which the size of log files is checked.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Opens a log for a new process to append to, starting on a new line. Only its owner can read a new one, since it names
-/// operators and clients.
+/// Opens a log for a new process to append to, starting on a new line. A newly created file is
+/// readable only by its owner, because logs name operators and clients.
 ///
 /// # Errors
 /// When the file cannot be opened.
@@ -27,9 +27,14 @@ pub fn open(log: &Path) -> io::Result<File> {
         .append(true)
         .mode(0o600)
         .open(log)?;
-    // A full disk may have cut off the last line, and may still be full.
-    let (mut last, offset) = ([0], file.metadata()?.len().saturating_sub(1));
-    if file.read_exact_at(&mut last, offset).is_ok() && last != *b"\n" {
+
+    // A full disk may have cut off the last line, so end that line. Ignore a failure to write,
+    // because the disk may still be full.
+    let last_offset = file.metadata()?.len().saturating_sub(1);
+    let mut last_byte = [0];
+    let ends_mid_line =
+        file.read_exact_at(&mut last_byte, last_offset).is_ok() && last_byte != *b"\n";
+    if ends_mid_line {
         let _ = file.write_all(b"\n");
     }
     Ok(file)
@@ -40,8 +45,8 @@ pub fn older(log: &Path) -> PathBuf {
     log.with_extension("log.1")
 }
 
-/// Rotates a log that is larger than `max_bytes`. The file is copied and truncated, because a process holds it open to
-/// append to it; lines written in between are lost.
+/// Rotates a log that is larger than `max_bytes`. The file is copied and truncated, because a
+/// process holds it open for appending. Lines written between the two steps are lost.
 ///
 /// # Errors
 /// When the file cannot be copied or truncated.
@@ -56,20 +61,23 @@ pub fn rotate(log: &Path, max_bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the file to which this process appends its log; `None` where the log is a terminal, a pipe, or a file that
-/// cannot be truncated under it.
-fn own() -> Option<PathBuf> {
-    let appends = fcntl_getfl(io::stderr()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
+/// Returns the `*.log` file to which this process appends its standard error. Returns `None` for a
+/// terminal, a pipe, or a file that cannot safely be truncated while the process writes to it.
+fn own_log_file() -> Option<PathBuf> {
+    let is_append_mode =
+        fcntl_getfl(io::stderr()).is_ok_and(|flags| flags.contains(OFlags::APPEND));
     let path = fs::read_link("/proc/self/fd/2").ok()?;
     let is_log = path.extension().is_some_and(|extension| extension == "log");
-    (appends && is_log && path.is_file()).then_some(path)
+    (is_append_mode && is_log && path.is_file()).then_some(path)
 }
 
-/// Rotates the log of this process for as long as it runs, if it is a file `*.log`, as `axolotl up` makes one.
+/// Rotates the log of this process for as long as the process runs, provided that the log is a
+/// `*.log` file such as `axolotl up` creates.
 pub async fn rotate_own() {
-    let Some(log) = own() else {
+    let Some(log) = own_log_file() else {
         return;
     };
+
     let mut tick = tokio::time::interval(LOG_INTERVAL);
     loop {
         tick.tick().await;

@@ -8,10 +8,11 @@ use tokio::{
     time::timeout,
 };
 
-/// A subscriber is answered after this even if the producer's source is still down.
+/// The longest time that a new subscriber waits for the producer to become ready. After that, the
+/// subscription succeeds even if the producer's source is still down.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The channel, and the state of its one producer.
+/// A broadcast channel, and the state of its single producer.
 pub struct OnDemand<T> {
     items: broadcast::Sender<T>,
     is_ready: watch::Sender<bool>,
@@ -19,7 +20,7 @@ pub struct OnDemand<T> {
 }
 
 impl<T: Clone> OnDemand<T> {
-    /// Returns a channel in which `capacity` items wait for a slow subscriber.
+    /// Returns a channel that buffers up to `capacity` items for a slow subscriber.
     pub fn new(capacity: usize) -> Self {
         Self {
             items: broadcast::Sender::new(capacity),
@@ -28,18 +29,23 @@ impl<T: Clone> OnDemand<T> {
         }
     }
 
-    /// Returns the items from now on, once the producer is ready. Calls `start` if none runs.
+    /// Subscribes to all future items, and waits briefly for the producer to be ready. Calls
+    /// `start` if no producer is running.
     pub async fn subscribe(&self, start: impl FnOnce()) -> broadcast::Receiver<T> {
         let items = self.items.subscribe();
-        if !std::mem::replace(&mut *self.is_running.lock(), true) {
+
+        let was_running = std::mem::replace(&mut *self.is_running.lock(), true);
+        if !was_running {
             start();
         }
+
         let mut is_ready = self.is_ready.subscribe();
         let _ = timeout(READY_TIMEOUT, is_ready.wait_for(|is_ready| *is_ready)).await;
         items
     }
 
-    /// Returns whether the producer has to go on. After `false` it must exit, because the next subscriber starts another.
+    /// Returns whether the producer must keep running. After `false` the producer must exit,
+    /// because the next subscriber starts a new one.
     pub fn is_wanted(&self) -> bool {
         let mut is_running = self.is_running.lock();
         *is_running = self.items.receiver_count() > 0;
@@ -49,12 +55,12 @@ impl<T: Clone> OnDemand<T> {
         *is_running
     }
 
-    /// Reports whether the producer would see a new item.
+    /// Records whether the producer is ready, meaning that it would see a new item at its source.
     pub fn set_ready(&self, is_ready: bool) {
         self.is_ready.send_replace(is_ready);
     }
 
-    /// Passes an item on; returns whether anybody subscribes.
+    /// Broadcasts an item. Returns whether there is any subscriber.
     pub fn send(&self, item: T) -> bool {
         self.items.send(item).is_ok()
     }

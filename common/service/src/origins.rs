@@ -1,5 +1,6 @@
-//! Web pages that may call a server, by the `Origin` that browsers put on their requests (RFC 6454; Fetch standard, "Origin
-//! header"). A page cannot leave it out of a POST, also when its own name leads to this machine (DNS rebinding).
+//! Decides which web pages may call a server, by the `Origin` header that browsers add to requests
+//! (RFC 6454; Fetch standard, "Origin header"). A page cannot omit the header from a POST, even if
+//! the page's own name resolves to this machine (DNS rebinding).
 
 use std::{collections::BTreeSet, str::FromStr};
 
@@ -10,12 +11,12 @@ use crate::user_file::value;
 /// Origins that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origins {
-    any: bool,
-    local: bool,
+    allows_any: bool,
+    allows_local: bool,
     listed: BTreeSet<String>,
 }
 
-/// Why a text does not name origins.
+/// The error for a text that is not a valid list of origins.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected `local`, `none`, `null`, `*` or origins such as https://app.example, without a path"
@@ -23,18 +24,18 @@ pub struct Origins {
 pub struct ParseOriginsError;
 
 impl Default for Origins {
-    /// Pages of this machine.
+    /// Allows the pages that are served from this machine.
     fn default() -> Self {
         Self {
-            any: false,
-            local: true,
+            allows_any: false,
+            allows_local: true,
             listed: BTreeSet::new(),
         }
     }
 }
 
-/// Returns scheme and authority of an origin.
-fn parts(origin: &str) -> Option<(&str, Uri)> {
+/// Splits an origin into its scheme and authority. Returns `None` if it has any other form.
+fn split_origin(origin: &str) -> Option<(&str, Uri)> {
     let (scheme, authority) = origin.split_once("://")?;
     let uri: Uri = authority.parse().ok()?;
     uri.host()?;
@@ -50,46 +51,62 @@ fn is_local(host: &str) -> bool {
             .is_ok_and(|address| address.is_loopback())
 }
 
-/// Whether this is the name of a program, such as titanoboa's `Origin: Titanoboa`. Browsers send a scheme and a host, or `null`.
+/// Returns whether `origin` is the name of a program, such as titanoboa's `Origin: Titanoboa`.
+/// Browsers never send such a name: they send a scheme and a host, or `null`.
 fn is_program(origin: &str) -> bool {
     let is_name = !origin.is_empty() && origin.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_name && !origin.eq_ignore_ascii_case("null")
 }
 
 impl Origins {
-    /// Whether requests with this `Origin` are answered. Browser extensions, such as wallets, have a scheme of their own,
-    /// and act for the person who installed them; programs that are no browser may leave the header out.
+    /// Returns whether requests with this `Origin` are served.
+    ///
+    /// Two kinds of callers are always allowed. Browser extensions, such as wallets, have a scheme
+    /// of their own and act for the person who installed them. Programs other than browsers could
+    /// just as well omit the header.
     pub fn allow(&self, origin: &str) -> bool {
-        if self.any || self.listed.contains(origin) {
+        if self.allows_any || self.listed.contains(origin) {
             return true;
         }
-        match parts(origin) {
-            Some(("http" | "https", uri)) => self.local && uri.host().is_some_and(is_local),
-            // Pages in files and in sandboxes have the origin `null`.
+
+        match split_origin(origin) {
+            Some(("http" | "https", uri)) => self.allows_local && uri.host().is_some_and(is_local),
+            // This refuses the origin `null`, which pages in files and in sandboxes have.
             None => is_program(origin),
+            // Any other scheme is taken for a browser extension.
             Some(_) => true,
         }
     }
 
-    /// Whether a request may use Basic authentication. A browser caches such credentials and adds them to the WebSockets and
-    /// form posts of any page, so for those `*`, `local` and `null` do not suffice.
+    /// Returns whether a request may use Basic authentication.
+    ///
+    /// A browser caches such credentials and adds them to the WebSockets and form posts of any
+    /// page. For those requests, allowing `*`, `local` or `null` is therefore not enough.
     pub(crate) fn allow_basic(&self, headers: &HeaderMap) -> bool {
-        let text = |name: header::HeaderName| Some(headers.get(name)?.to_str().unwrap_or_default());
-        let Some(origin) = text(header::ORIGIN) else {
+        let header_value =
+            |name: header::HeaderName| Some(headers.get(name)?.to_str().unwrap_or_default());
+        let Some(origin) = header_value(header::ORIGIN) else {
             return true;
         };
-        // JSON needs a preflight, and ours never allow cached credentials: the page has set the header itself.
-        let media_type = text(header::CONTENT_TYPE).and_then(|value| value.split(';').next());
+
+        // A JSON request needs a CORS preflight, and our preflight responses never allow cached
+        // credentials. So the page must have set the `Authorization` header itself.
+        let media_type =
+            header_value(header::CONTENT_TYPE).and_then(|value| value.split(';').next());
         if media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json")) {
             return true;
         }
+
         let Some((scheme, authority)) = origin.split_once("://") else {
             return is_program(origin);
         };
-        // Some WebSocket libraries send the server's own address. Without a port, `http` could be another server.
-        let is_own = text(header::HOST) == Some(authority)
-            && (scheme == "https" || parts(origin).is_some_and(|(_, uri)| uri.port().is_some()));
-        is_own || scheme.ends_with("-extension") || self.listed.contains(origin)
+
+        // Some WebSocket libraries send the server's own address as the origin. An `http` origin
+        // without a port does not count, because it could belong to another server.
+        let is_own_address = header_value(header::HOST) == Some(authority)
+            && (scheme == "https"
+                || split_origin(origin).is_some_and(|(_, uri)| uri.port().is_some()));
+        is_own_address || scheme.ends_with("-extension") || self.listed.contains(origin)
     }
 }
 
@@ -98,20 +115,21 @@ impl FromStr for Origins {
 
     fn from_str(text: &str) -> Result<Self, ParseOriginsError> {
         let mut origins = Self {
-            any: false,
-            local: false,
+            allows_any: false,
+            allows_local: false,
             listed: BTreeSet::new(),
         };
-        for word in value::list(text) {
-            match word.to_ascii_lowercase().as_str() {
-                "*" => origins.any = true,
-                "local" => origins.local = true,
+
+        for entry in value::list(text) {
+            match entry.to_ascii_lowercase().as_str() {
+                "*" => origins.allows_any = true,
+                "local" => origins.allows_local = true,
                 "none" => {}
                 "null" => {
                     origins.listed.insert("null".to_owned());
                 }
-                word if parts(word).is_some() => {
-                    origins.listed.insert(word.to_ascii_lowercase());
+                origin if split_origin(origin).is_some() => {
+                    origins.listed.insert(origin.to_ascii_lowercase());
                 }
                 _ => return Err(ParseOriginsError),
             }
@@ -155,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_names_others() {
+    fn the_setting_replaces_the_default_origins() {
         let origins: Origins = "https://app.example, null".parse().unwrap();
         assert!(origins.allow("https://app.example") && origins.allow("null"));
         assert!(!origins.allow("http://app.example") && !origins.allow("http://localhost"));

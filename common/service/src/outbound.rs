@@ -1,10 +1,12 @@
-//! `OUTBOUND_PROXY`: how a process reaches another organisation's JSON-RPC, which is a follower's upstream or an old node.
+//! `OUTBOUND_PROXY`: how a process reaches another organisation's JSON-RPC server, which is either
+//! a follower's upstream or an old node (a node of the chain that this one continues).
 //!
-//! An `https://` URL is tunnelled with `CONNECT`, so the proxy sees neither calls nor tokens. An `http://` URL is forwarded,
-//! because proxies usually refuse tunnels to other ports than 443. Hosts in `NO_PROXY` are called directly.
+//! An `https://` URL is tunnelled with `CONNECT`, so the proxy sees neither calls nor tokens. An
+//! `http://` URL is forwarded, because proxies usually refuse tunnels to ports other than 443.
+//! Hosts in `NO_PROXY` are called directly.
 //!
-//! `HTTPS_PROXY` is only mentioned in errors. Machines and the Compose file set it for other traffic, so honouring it would
-//! reroute deployments that work.
+//! `HTTPS_PROXY` is not used, only mentioned in errors. Machines and the Compose file set it for
+//! other traffic, so honouring it would reroute deployments that work.
 
 use std::{fmt, str::FromStr};
 
@@ -18,7 +20,7 @@ use crate::{
     user_file::value,
 };
 
-/// Variables that tell other programs of a proxy.
+/// The environment variables from which other programs take their proxy.
 const CONVENTIONAL_VARIABLES: [&str; 4] =
     ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
@@ -26,7 +28,7 @@ const CONVENTIONAL_VARIABLES: [&str; 4] =
 #[derive(Clone)]
 pub struct ProxyUrl(Url);
 
-/// A text that is no [`ProxyUrl`]. It is not repeated, since it may hold a password.
+/// The error for an invalid [`ProxyUrl`]. It does not quote the text, which may hold a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected an HTTP proxy, as http://host:port or http://NAME:PASSWORD@host:port; percent-encode / ? and # in a password"
@@ -37,12 +39,13 @@ impl FromStr for ProxyUrl {
     type Err = InvalidProxy;
 
     fn from_str(text: &str) -> Result<Self, InvalidProxy> {
-        // As for curl, the scheme is optional, so that the value of HTTPS_PROXY can be copied.
+        // As in curl, the scheme is optional, so that the value of HTTPS_PROXY can be copied.
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let url = http_url::parse(&format!("{scheme}://{rest}")).ok_or(InvalidProxy)?;
 
-        // Anything behind the host is usually the rest of a password, whose beginning would be shown as the host.
+        // Anything after the host is usually the rest of an unescaped password, whose beginning
+        // would then be printed as the host.
         let ends_with_host = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
         let client_accepts_it = Matcher::builder()
             .all(url.to_string())
@@ -67,7 +70,7 @@ impl fmt::Debug for ProxyUrl {
     }
 }
 
-/// The proxy of a process, if it has one, and the exceptions. The default has none.
+/// The proxy of a process, if it has one, and the hosts that bypass it. The default has no proxy.
 #[derive(Clone, Debug, Default)]
 pub struct Outbound {
     proxy: Option<ProxyUrl>,
@@ -78,7 +81,7 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Takes the values of `OUTBOUND_PROXY` and `NO_PROXY`.
+    /// Creates the settings from the values of `OUTBOUND_PROXY` and `NO_PROXY`.
     pub fn new(proxy: Option<ProxyUrl>, no_proxy: Option<&str>) -> Self {
         // Windows and Java write a domain as `*.corp.example`, which the client would never match.
         let exceptions = value::comma_separated(no_proxy.unwrap_or_default()).replace("*.", ".");
@@ -90,7 +93,8 @@ impl Outbound {
         }
     }
 
-    /// Makes errors say that a variable such as `HTTPS_PROXY` is ignored, if one is set and there is no proxy.
+    /// Makes errors say that a variable such as `HTTPS_PROXY` is ignored, if one is set and there
+    /// is no proxy.
     #[must_use]
     pub fn with_environment(mut self, is_set: impl Fn(&str) -> bool) -> Self {
         if self.proxy.is_none() {
@@ -113,9 +117,10 @@ impl Outbound {
         Ok(client.proxy(Proxy::all(url.clone())?.no_proxy(exceptions)))
     }
 
-    /// Returns the way that such a client takes to a URL.
+    /// Returns the route to `url` that a client configured by [`Self::apply`] takes.
     pub fn route(&self, url: &Url) -> Route {
-        // The client decides with the same matcher, but does not say what it has decided.
+        // The client does not expose whether it uses the proxy, so repeat its decision with the
+        // same matcher.
         let is_used = |ProxyUrl(proxy): &ProxyUrl| {
             let rules = Matcher::builder()
                 .all(proxy.to_string())
@@ -132,7 +137,7 @@ impl Outbound {
     }
 }
 
-/// The way to one URL, which explains the failures of calls to it.
+/// The route to one URL, direct or through the proxy. It is used to explain failed calls.
 #[derive(Clone)]
 pub struct Route {
     url: Url,
@@ -143,10 +148,10 @@ pub struct Route {
 impl Route {
     /// Returns the secrets of the URL and of the proxy, whose error pages may repeat the request.
     pub fn secrets(&self) -> Secrets {
-        let of_url = Secrets::of(&self.url);
+        let secrets = Secrets::of(&self.url);
         match &self.proxy {
-            Some(ProxyUrl(proxy)) => of_url.and(Secrets::of(proxy)),
-            None => of_url,
+            Some(ProxyUrl(proxy)) => secrets.and(Secrets::of(proxy)),
+            None => secrets,
         }
     }
 
@@ -155,7 +160,7 @@ impl Route {
         self.explain(error, root_cause(error))
     }
 
-    /// As [`Self::failure`], with the caller's own text for the `cause`.
+    /// Explains a failure like [`Self::failure`], with the caller's own text for the `cause`.
     pub fn explain(&self, error: &reqwest::Error, cause: String) -> String {
         let has_no_connection = error.is_connect() && ServerFault::behind(error).is_none();
 
@@ -173,7 +178,7 @@ impl Route {
         }
     }
 
-    /// Explains a response that is no JSON-RPC, if the proxy may have written it.
+    /// Explains a response that is not JSON-RPC, if the proxy may have written it.
     pub fn refusal(&self, status: StatusCode) -> Option<String> {
         // Inside a tunnel only the server can respond.
         let is_forwarded = self.url.scheme() == "http";

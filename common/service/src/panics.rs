@@ -1,7 +1,7 @@
 //! What a panic does to the process (decision 27).
 //!
-//! A panic aborts the process, because a node must not run on with half of its tasks or with state that is half updated. The
-//! exception is work inside [`contain`].
+//! A panic aborts the process, because a node must not keep running with half of its tasks or with
+//! half-updated state. The exception is work inside [`contain`].
 
 use std::{
     cell::Cell,
@@ -13,12 +13,13 @@ thread_local! {
     static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Contained work panicked. The log has the message and the location.
+/// The error for a panic inside [`contain`]. The log has the message and the location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the handler panicked")]
 pub struct Panicked;
 
-/// Runs `work`, and turns its panic into an error. Only for work that changes nothing on which the chain depends.
+/// Runs `work`, and turns its panic into an error. Use this only for work that changes nothing on
+/// which the chain depends.
 ///
 /// # Errors
 /// When `work` panics. A stack overflow or a failed allocation still aborts the process.
@@ -31,13 +32,14 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
 
 /// Makes every panic outside [`contain`] abort the process.
 pub(crate) fn install_hook() {
-    let print = take_hook();
+    let previous_hook = take_hook();
     set_hook(Box::new(move |info| {
         if IS_CONTAINED.get() {
             tracing::error!(reason = ?info.to_string(), "panic: one request fails; please report this bug");
             return;
         }
-        print(info);
+
+        previous_hook(info);
         tracing::error!(reason = %info, "panic: exiting");
         std::process::abort();
     }));

@@ -1,4 +1,5 @@
-//! Passwords in files: the first line counts. Never in an argument or a variable, which other processes may read.
+//! Reads a password from the first line of a file. Passwords are never taken from arguments or
+//! environment variables, which other processes may read.
 
 use std::{
     fs::{self, File},
@@ -11,13 +12,14 @@ use zeroize::Zeroizing;
 
 use crate::user_file;
 
-/// Longest password, bytes: far beyond what anybody types, and little enough for any file that is named by mistake.
+/// Maximum length of a password. It is far beyond what anybody types, yet bounds how much is read
+/// from a file that is named by mistake.
 const MAX_PASSWORD_BYTES: usize = 4 << 10;
 
 /// A password. Wiped from memory on drop, never printed.
 pub type Password = Zeroizing<String>;
 
-/// Why a line is no password.
+/// Why a file yields no password.
 #[derive(Debug, thiserror::Error)]
 pub enum PasswordFault {
     /// The file cannot be read.
@@ -26,7 +28,7 @@ pub enum PasswordFault {
     /// The line is too long.
     #[error("the first line is longer than {MAX_PASSWORD_BYTES} bytes")]
     TooLong,
-    /// The line is no text.
+    /// The line is not valid UTF-8.
     #[error("the first line is not UTF-8")]
     NoText,
     /// There is no password in the line.
@@ -40,15 +42,16 @@ pub enum PasswordFault {
 pub struct PasswordError {
     /// The file.
     pub path: PathBuf,
-    /// Cause.
+    /// What is wrong with the file.
     pub fault: PasswordFault,
 }
 
-/// Returns the first line of a file, without its end.
+/// Returns the first line of a file, without the line ending.
 ///
 /// # Errors
-/// When the file cannot be read, or the line is too long or no text.
+/// When the file cannot be read, or the line is too long or not valid UTF-8.
 pub fn first_line(path: &Path) -> Result<Password, PasswordFault> {
+    // Read one byte more than is allowed, in order to detect a line that is too long.
     let limit = MAX_PASSWORD_BYTES + 1;
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
     let file = user_file::decoded_by_mark(File::open(path)?);
@@ -56,6 +59,7 @@ pub fn first_line(path: &Path) -> Result<Password, PasswordFault> {
     if line.len() > MAX_PASSWORD_BYTES {
         return Err(PasswordFault::TooLong);
     }
+
     let text = std::str::from_utf8(&line).map_err(|_| PasswordFault::NoText)?;
     Ok(Zeroizing::new(
         text.trim_end_matches(['\r', '\n']).to_owned(),
@@ -87,14 +91,16 @@ pub fn of_keys(path: Option<&Path>) -> Result<Option<Password>, PasswordError> {
     })
 }
 
-/// Checks that the file in `KEY_PASSWORD_FILE` holds a password. A pipe is left to [`of_keys`]: it can be read only once.
+/// Checks that the file in `KEY_PASSWORD_FILE` holds a password. A pipe is not checked, because it
+/// can be read only once and [`of_keys`] needs that read.
 ///
 /// # Errors
 /// As [`of_keys`].
 pub fn check(path: &Path) -> Result<(), PasswordError> {
     let is_pipe = fs::metadata(path).is_ok_and(|file| file.file_type().is_fifo());
-    match is_pipe {
-        true => Ok(()),
-        false => of_keys(Some(path)).map(drop),
+    if is_pipe {
+        return Ok(());
     }
+
+    of_keys(Some(path)).map(drop)
 }

@@ -1,10 +1,13 @@
-//! The one reader of PEM files (RFC 7468), as people join and paste them.
+//! The shared reader of PEM files (RFC 7468). It tolerates files that were concatenated or pasted.
 //!
-//! The parser of rustls wants each boundary at the start of a line, and skips any other in silence. `cat` puts a boundary
-//! elsewhere if a file lacks its last line end or has a byte order mark, and YAML indents it. So each section is cut out
-//! first, and parsed alone. Text between sections is ignored, and so is a section that is commented out with `#`.
+//! The parser of rustls expects each boundary (the `BEGIN` or `END` marker) at the start of a line,
+//! and silently skips any other. But `cat` puts a boundary elsewhere if a file lacks its final
+//! newline or has a byte order mark, and YAML indents it. So each section is cut out first, and
+//! parsed alone. Text between sections is ignored, and so is a section that is commented out with
+//! `#`.
 //!
-//! A certificate that cannot be used is reported, and does not affect the others: a bundle often has one that nobody needs.
+//! A certificate that cannot be used is reported, and does not affect the others, because a bundle
+//! often has a certificate that nobody needs.
 
 use std::path::Path;
 
@@ -18,25 +21,27 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 const CERTIFICATE: &str = "CERTIFICATE";
-/// What the dashes of a boundary decode to where a file in UTF-8 was joined with one in UTF-16, in either order.
+/// What the dashes of a boundary decode to if a UTF-8 file was concatenated with a UTF-16 file, in
+/// either order.
 const DASHES_IN_OTHER_ENCODING: [&str; 2] = ["\u{2d2d}\u{2d2d}", "-\0-\0-\0"];
 
 /// Why a certificate in a file cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PemFlaw {
-    /// It lacks its second boundary, or is no Base64.
+    /// The certificate lacks its `END` boundary, or is not valid Base64.
     #[error("is cut short or damaged; copy it again, or remove it")]
     Undecodable,
-    /// Its length contradicts its DER header, as when a line was lost.
+    /// The certificate's length contradicts its DER header, as when a line was lost.
     #[error("is incomplete; copy it again, or remove it")]
     WrongLength,
-    /// Text precedes its first boundary. That disables it for other programs, so trusting it could undo a revocation.
+    /// Text precedes the `BEGIN` boundary on its line. Other programs ignore such a certificate, so
+    /// trusting it could undo a revocation.
     #[error("has text before its BEGIN; start a new line there, or remove it")]
     TextBeforeBoundary,
-    /// It has a label such as `TRUSTED CERTIFICATE`.
+    /// The certificate has a label such as `TRUSTED CERTIFICATE`.
     #[error("is not labelled BEGIN CERTIFICATE; convert it with `openssl x509`")]
     OtherLabel,
-    /// It is in UTF-16 and the file in UTF-8, or the reverse.
+    /// The certificate is in UTF-16 and the file in UTF-8, or the reverse.
     #[error("has another encoding than the file; save each part as UTF-8, and join them again")]
     OtherEncoding,
 }
@@ -45,7 +50,7 @@ pub enum PemFlaw {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate in line {line} {flaw}")]
 pub struct SkippedCertificate {
-    /// Number of its first line, from 1.
+    /// The line on which the certificate starts, counted from 1.
     pub line: usize,
     /// The cause.
     pub flaw: PemFlaw,
@@ -73,17 +78,18 @@ impl Bundle {
             }
         }
 
-        let in_other_encoding = DASHES_IN_OTHER_ENCODING
+        let other_encoding_offset = DASHES_IN_OTHER_ENCODING
             .iter()
             .find_map(|dashes| text.find(dashes));
-        if let Some(offset) = in_other_encoding {
+        if let Some(offset) = other_encoding_offset {
             let skipped = skipped_at(offset, PemFlaw::OtherEncoding);
             bundle.skipped.push(skipped);
         }
         bundle
     }
 
-    /// Reads a file beside its main reader, who reports if it is unreadable.
+    /// Reads a file that other code reads too. An unreadable file gives an empty bundle, because
+    /// the other reader reports the error.
     pub(crate) fn read_again(path: &Path) -> Self {
         // A pipe can be read only once.
         let text = path.is_file().then(|| user_file::read(path).ok());
@@ -91,7 +97,7 @@ impl Bundle {
     }
 }
 
-/// Returns the certificates in a file that its readers leave out.
+/// Returns the certificates in a file that are skipped because they cannot be used.
 pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
     Bundle::read_again(path).skipped
 }
@@ -99,24 +105,25 @@ pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
 /// Returns the first private key in a text.
 pub(crate) fn private_key(text: &str) -> Option<PrivateKeyDer<'static>> {
     sections(text)
-        .filter(|section| !section.follows_text)
+        .filter(|section| !section.has_text_before_boundary)
         .find_map(|section| section.parse())
 }
 
 /// The text between two boundaries.
 struct Section<'a> {
-    /// Position of its first boundary in the file, bytes.
+    /// The position of the `BEGIN` boundary in the file, in bytes.
     offset: usize,
-    /// Whether anything visible but another section precedes that boundary in its line.
-    follows_text: bool,
+    /// Whether visible text, other than the end of another section, precedes the `BEGIN` boundary
+    /// on its line.
+    has_text_before_boundary: bool,
     label: &'a str,
-    /// `None` if the second boundary is missing.
+    /// `None` if the `END` boundary is missing.
     base64: Option<&'a str>,
 }
 
 impl Section<'_> {
     fn certificate(&self) -> Result<CertificateDer<'static>, PemFlaw> {
-        if self.follows_text {
+        if self.has_text_before_boundary {
             return Err(PemFlaw::TextBeforeBoundary);
         }
         if self.label != CERTIFICATE {
@@ -128,6 +135,7 @@ impl Section<'_> {
         Ok(certificate)
     }
 
+    /// Rewrites the section in the strict form that rustls expects, and parses it.
     fn parse<T: PemObject>(&self) -> Option<T> {
         let label = self.label;
         let base64: Zeroizing<String> = Zeroizing::new(self.base64?.split_whitespace().collect());
@@ -140,23 +148,24 @@ impl Section<'_> {
     }
 }
 
+/// Returns the sections of a text that are not commented out.
 fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
     let is_invisible = |c: char| c.is_whitespace() || c == '\u{feff}';
 
     text.match_indices(BEGIN).filter_map(move |(offset, _)| {
-        let line_start = text[..offset].rsplit('\n').next()?;
-        let line_start = line_start.trim_matches(is_invisible);
-        if line_start.starts_with('#') {
+        let line_prefix = text[..offset].rsplit('\n').next()?;
+        let line_prefix = line_prefix.trim_matches(is_invisible);
+        if line_prefix.starts_with('#') {
             return None;
         }
 
-        // A section that was cut short must not borrow the end of the next one.
-        let until_next = text[offset + BEGIN.len()..].split(BEGIN).next()?;
-        let (label, rest) = until_next.split_once(DASHES)?;
+        // A section that was cut short must not take the `END` boundary of the next section.
+        let until_next_section = text[offset + BEGIN.len()..].split(BEGIN).next()?;
+        let (label, rest) = until_next_section.split_once(DASHES)?;
 
         Some(Section {
             offset,
-            follows_text: !line_start.is_empty() && !line_start.ends_with(DASHES),
+            has_text_before_boundary: !line_prefix.is_empty() && !line_prefix.ends_with(DASHES),
             label,
             base64: rest.split_once(END).map(|(base64, _)| base64),
         })

@@ -1,14 +1,14 @@
-//! The header with which a client that polls asks for a short answer (RFC 7240). Earlier releases ignore it, so a short answer
-//! is always a subset of the full one.
+//! The `Prefer` header (RFC 7240), with which a polling client asks for a short response. Earlier
+//! releases ignore the header, so a short response is always a subset of the full response.
 
 use axum::http::HeaderMap;
 
 /// Name of the header.
 pub const PREFER_HEADER: &str = "prefer";
-/// Its value for a short answer.
+/// The header's value that asks for a short response.
 pub const MINIMAL: &str = "return=minimal";
 
-/// Returns whether a request asks for a short answer.
+/// Returns whether a request asks for a short response.
 pub fn prefers_minimal(headers: &HeaderMap) -> bool {
     headers
         .get(PREFER_HEADER)

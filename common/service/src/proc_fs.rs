@@ -8,15 +8,16 @@ fn process(pid: u32) -> Option<Process> {
     Process::new(i32::try_from(pid).ok()?).ok()
 }
 
-/// Returns the state of a process that still runs; `None` when it has ended, also while it is a zombie.
+/// Returns the state of a running process, or `None` if it has exited, even if it is a zombie.
 ///
 /// The pid and `starttime` together identify one process uniquely.
 pub fn running(pid: u32) -> Option<Stat> {
     let stat = process(pid)?.stat().ok()?;
-    (!matches!(stat.state, 'Z' | 'X' | 'x')).then_some(stat)
+    let is_zombie_or_dead = matches!(stat.state, 'Z' | 'X' | 'x');
+    (!is_zombie_or_dead).then_some(stat)
 }
 
-/// Returns the resident memory of a process, bytes.
+/// Returns the resident memory of a process, in bytes.
 pub fn resident_bytes(pid: u32) -> Option<u64> {
     Some(process(pid)?.statm().ok()?.resident * procfs::page_size())
 }
@@ -46,7 +47,7 @@ mod tests {
     fn a_zombie_does_not_run() {
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-        // Nobody has waited for it: its entry stays.
+        // The child has not been reaped, so its entry stays in `/proc` after it exits.
         while running(child.id()).is_some() {
             assert!(std::time::Instant::now() < deadline, "`true` still runs");
             std::thread::yield_now();

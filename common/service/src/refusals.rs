@@ -16,9 +16,10 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family},
 };
 
-/// Period in which one reason and address are logged once.
+/// Each pair of reason and address is logged at most once in this period.
 const LOG_PERIOD: Duration = Duration::from_secs(60);
-/// Most lines in that period. Many addresses could otherwise fill the disk, or rotate the log away.
+/// The most lines logged in one [`LOG_PERIOD`]. Without a limit, requests from many addresses could
+/// fill the disk, or push older lines out of a rotated log.
 const MAX_LINES_PER_PERIOD: usize = 30;
 
 /// Who made a request, as far as the server knows.
@@ -42,14 +43,14 @@ impl Requester<'_> {
     }
 }
 
-/// Lets each key pass once in a period, up to a number of keys.
+/// A rate limit for log lines: one line per key in each period, for at most `max_keys` keys.
 #[derive(Debug)]
 pub(crate) struct LogThrottle<K> {
     period: Duration,
     max_keys: usize,
     period_start: Option<Instant>,
-    passed_keys: HashSet<K>,
-    held_back_count: u64,
+    logged_keys: HashSet<K>,
+    suppressed_line_count: u64,
 }
 
 impl<K: Eq + Hash> LogThrottle<K> {
@@ -58,23 +59,24 @@ impl<K: Eq + Hash> LogThrottle<K> {
             period,
             max_keys,
             period_start: None,
-            passed_keys: HashSet::new(),
-            held_back_count: 0,
+            logged_keys: HashSet::new(),
+            suppressed_line_count: 0,
         }
     }
 
-    /// If a line may be logged, returns the number of lines that were held back since the last one.
+    /// Returns `None` if the line for `key` must be suppressed. Otherwise returns how many lines
+    /// were suppressed since the last logged line.
     pub(crate) fn pass(&mut self, key: K, now: Instant) -> Option<u64> {
         let is_over = |start| now.duration_since(start) >= self.period;
         if self.period_start.is_none_or(is_over) {
             self.period_start = Some(now);
-            self.passed_keys.clear();
+            self.logged_keys.clear();
         }
 
-        if self.passed_keys.len() < self.max_keys && self.passed_keys.insert(key) {
-            Some(std::mem::take(&mut self.held_back_count))
+        if self.logged_keys.len() < self.max_keys && self.logged_keys.insert(key) {
+            Some(std::mem::take(&mut self.suppressed_line_count))
         } else {
-            self.held_back_count += 1;
+            self.suppressed_line_count += 1;
             None
         }
     }
@@ -91,7 +93,7 @@ struct Shared {
     throttle: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
 }
 
-/// The refusals of one process. Clones share them.
+/// The counters and the log throttle for the requests that a process refuses. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Refusals(Arc<Shared>);
 
@@ -105,8 +107,8 @@ impl Default for Refusals {
 }
 
 impl Refusals {
-    /// Counts a refusal, and logs it unless that was done a moment ago. `reason` becomes a label,
-    /// so it must be a code of ours, and never text from the request.
+    /// Counts a refusal, and logs it unless the log is throttled. `reason` becomes a metric label,
+    /// so it must be one of our own codes, and never text from the request.
     pub fn note(&self, reason: &str, requester: Requester<'_>) {
         let label = ReasonLabel {
             reason: reason.to_owned(),
@@ -114,8 +116,8 @@ impl Refusals {
         self.0.counts.get_or_create(&label).inc();
 
         let key = (label.reason, requester.address);
-        let passed = self.0.throttle.lock().pass(key, Instant::now());
-        if let Some(unlogged) = passed {
+        let suppressed_lines = self.0.throttle.lock().pass(key, Instant::now());
+        if let Some(unlogged) = suppressed_lines {
             tracing::warn!(
                 reason,
                 address = requester.address.map(tracing::field::display),

@@ -1,8 +1,9 @@
 //! `REGISTRY_URL`: one registry, or a comma-separated list of its replicas.
 //!
-//! Every replica serves every call, since a standby forwards to the active one. So a client stays with the URL that works, and
-//! tries the next after a connection failure, a timeout, or a status that means "unavailable". Any other response is the
-//! registry's own, and another replica would give the same.
+//! Every replica serves every call, since a standby forwards to the active replica. So a client
+//! stays with the URL that works, and tries the next after a connection failure, a timeout, or a
+//! status that means "unavailable". Any other response comes from the registry itself, and another
+//! replica would give the same.
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,7 @@ const MAX_PROBLEM_BYTES: usize = 4 << 10;
 pub struct RegistryUrls {
     /// At least one, without trailing slashes.
     urls: Arc<[PrivateUrl]>,
-    current: watch::Sender<usize>,
+    current_index: watch::Sender<usize>,
 }
 
 /// An entry of the list that is not an HTTP URL, without its secrets.
@@ -44,9 +45,10 @@ pub struct InvalidUrl(pub String);
 /// What happens to a request when its replica is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// It is sent to each other URL in turn. It must be idempotent: the first replica may have executed it.
+    /// The request is sent to each other URL in turn. It must be idempotent, because the first
+    /// replica may have executed it.
     OtherUrls,
-    /// It fails, and the next request starts at the next URL.
+    /// The request fails, and the next request starts at the next URL.
     Never,
 }
 
@@ -59,7 +61,7 @@ pub enum SendError {
     /// The only attempt timed out.
     #[error("request timed out")]
     Late,
-    /// The only attempt timed out before the host had an address.
+    /// The only attempt timed out before the host name was resolved.
     #[error(transparent)]
     Dns(LookupError),
     /// Every URL of a list was tried.
@@ -72,7 +74,7 @@ pub enum SendError {
 pub struct ReplicaFault {
     /// The replica's URL, without its secrets.
     pub url: String,
-    /// Its status, if it responded.
+    /// The HTTP status, if the replica responded.
     pub status: Option<StatusCode>,
     /// The cause, for people.
     pub detail: String,
@@ -107,12 +109,14 @@ impl fmt::Display for ReplicaFault {
     }
 }
 
-/// Returns the `detail` of a problem document, safe to print.
+/// Returns the `detail` field of an error response, with control characters replaced so that it is
+/// safe to print.
 async fn problem_detail(response: Response) -> Option<String> {
     #[derive(Deserialize)]
     struct Problem {
         detail: String,
     }
+
     let body = read_body(response, MAX_PROBLEM_BYTES).await.ok()??;
     let problem: Problem = serde_json::from_slice(&body).ok()?;
     Some(problem.detail.replace(char::is_control, " "))
@@ -123,7 +127,8 @@ pub fn split(list: &str) -> impl Iterator<Item = &str> {
     value::list(list)
 }
 
-/// Whether a replica served a request. A proxy in front of a dead replica responds with 502 or 504.
+/// Returns whether a replica served a request. A proxy in front of a dead replica responds with 502
+/// or 504.
 fn is_served(response: &Response) -> bool {
     !matches!(
         response.status(),
@@ -135,18 +140,22 @@ impl FromStr for RegistryUrls {
     type Err = InvalidUrl;
 
     fn from_str(list: &str) -> Result<Self, InvalidUrl> {
-        let check = |url: &str| {
+        let parse_url = |url: &str| {
             let has_scheme = url.contains("://");
             PrivateUrl::parse(url.trim_end_matches('/'))
                 .filter(|_| has_scheme)
                 .ok_or_else(|| InvalidUrl(url_secrets::shown(url)))
         };
-        let urls: Arc<[PrivateUrl]> = split(list).map(check).collect::<Result<_, _>>()?;
+
+        let urls: Arc<[PrivateUrl]> = split(list).map(parse_url).collect::<Result<_, _>>()?;
         if urls.is_empty() {
             return Err(InvalidUrl(list.to_owned()));
         }
-        let current = watch::Sender::new(0);
-        Ok(Self { urls, current })
+
+        Ok(Self {
+            urls,
+            current_index: watch::Sender::new(0),
+        })
     }
 }
 
@@ -161,20 +170,20 @@ impl RegistryUrls {
         &self.urls
     }
 
-    /// Whether there is another URL to fail over to.
+    /// Returns whether there is another URL to fail over to.
     pub fn is_list(&self) -> bool {
         self.urls.len() > 1
     }
 
     /// Returns the URL at which the next request starts.
     pub fn current(&self) -> &PrivateUrl {
-        &self.urls[*self.current.borrow()]
+        &self.urls[*self.current_index.borrow()]
     }
 
-    /// Sends the request that `request` builds for a URL. Returns the URL that responded, and its response once the head has
-    /// arrived, for which each attempt has `limit`.
+    /// Sends the request that `request` builds for a URL. Returns the URL that responded, and its
+    /// response as soon as the headers have arrived. `limit` is the timeout of each attempt.
     ///
-    /// Where only one attempt is made, its response is returned whatever the status.
+    /// If only one attempt is made, its response is returned whatever the status.
     ///
     /// # Errors
     /// When no replica served the request.
@@ -184,9 +193,11 @@ impl RegistryUrls {
         limit: Duration,
         mut request: impl FnMut(&str) -> RequestBuilder,
     ) -> Result<(&PrivateUrl, Response), SendError> {
-        let (first, count) = (*self.current.borrow(), self.urls.len());
+        let first_index = *self.current_index.borrow();
+        let url_count = self.urls.len();
         let mut faults = Vec::new();
-        for index in (first..count).chain(0..first) {
+
+        for index in (first_index..url_count).chain(0..first_index) {
             let url = &self.urls[index];
             let outcome = match timeout(limit, request(url.reveal()).send()).await {
                 Ok(outcome) => outcome.map_err(SendError::Http),
@@ -194,10 +205,12 @@ impl RegistryUrls {
                     Err(dns::unanswered(url.reveal()).map_or(SendError::Late, SendError::Dns))
                 }
             };
+
             if outcome.as_ref().is_ok_and(is_served) {
-                // Only success moves the choice: when all replicas are slow, an open stream is worth keeping.
+                // A request with retries changes the current URL only if it succeeds. A change ends
+                // open streams, which are worth keeping when all replicas are slow.
                 if let Some(fault) = faults.first()
-                    && self.current.send_replace(index) != index
+                    && self.current_index.send_replace(index) != index
                 {
                     tracing::info!(%url, %fault, "switched to another registry replica");
                 }
@@ -205,17 +218,19 @@ impl RegistryUrls {
                 faults.push(ReplicaFault::new(url, outcome, limit).await);
                 continue;
             } else {
-                self.current.send_replace((index + 1) % count);
+                // This request is not retried, but the next one starts at the next URL.
+                self.current_index.send_replace((index + 1) % url_count);
             }
             return outcome.map(|response| (url, response));
         }
+
         Err(SendError::NoReplica(faults))
     }
 
-    /// Resolves once requests go to another URL than `url`. A stream from a paused or partitioned replica never ends by itself,
-    /// so its reader waits for this too.
+    /// Resolves once requests go to a URL other than `url`. A stream from a paused or partitioned
+    /// replica never ends by itself, so the stream's reader also waits for this future.
     pub async fn switched_from(&self, url: &PrivateUrl) {
-        let mut current = self.current.subscribe();
+        let mut current = self.current_index.subscribe();
         // Cannot fail: `self` holds the sender.
         let _ = current.wait_for(|index| self.urls[*index] != *url).await;
     }

@@ -1,4 +1,5 @@
-//! Ids of requests: the same one in the log lines of each server that a request passes, and in its answer.
+//! Request ids. A request has the same id in the log of each server that it passes through, and in
+//! its response.
 
 #[cfg(test)]
 mod tests;
@@ -14,11 +15,12 @@ use std::{
 
 use axum::http::HeaderMap;
 
-/// Header with the id of a request, and of the request that an answer belongs to.
+/// The header that carries the id, in both the request and its response.
 pub const REQUEST_ID_HEADER: &str = "x-request-id";
 
-/// Longest id that is taken from a caller, bytes: a UUID has 36, a trace id 32. It is in every line of the request.
-const MAX_BYTES: usize = 64;
+/// The longest id that is accepted from a caller, because the id appears in every log line of the
+/// request. A UUID has 36 bytes, a trace id 32.
+const MAX_ID_BYTES: usize = 64;
 
 /// Id of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,19 +29,23 @@ pub struct RequestId(Arc<str>);
 impl RequestId {
     /// Returns an id that no other request has.
     pub fn generate() -> Self {
-        static REQUESTS: AtomicU64 = AtomicU64::new(1);
-        /// Differs between processes.
-        static PROCESS: LazyLock<u64> =
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
+        /// A random value that keeps the ids of different processes apart.
+        static PROCESS_PREFIX: LazyLock<u64> =
             LazyLock::new(|| RandomState::new().build_hasher().finish());
-        let number = REQUESTS.fetch_add(1, Ordering::Relaxed);
-        Self(format!("{:08x}-{number}", *PROCESS >> 32).into())
+
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+        Self(format!("{:08x}-{number}", *PROCESS_PREFIX >> 32).into())
     }
 
-    /// Returns the id that the caller gave a request, or a new one where there is none that a log line can hold.
+    /// Returns the id that the caller sent, or a new id if it is missing or not safe to log.
     pub fn of(headers: &HeaderMap) -> Self {
-        let given = headers.get(REQUEST_ID_HEADER);
-        let given = given.and_then(|id| id.to_str().ok());
-        match given.filter(|id| is_plain(id)) {
+        let callers_id = headers
+            .get(REQUEST_ID_HEADER)
+            .and_then(|id| id.to_str().ok())
+            .filter(|id| is_safe_to_log(id));
+
+        match callers_id {
             Some(id) => Self(id.into()),
             None => Self::generate(),
         }
@@ -57,7 +63,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-fn is_plain(id: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    (1..=MAX_BYTES).contains(&id.len()) && id.bytes().all(is_plain)
+fn is_safe_to_log(id: &str) -> bool {
+    let is_safe_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=MAX_ID_BYTES).contains(&id.len()) && id.bytes().all(is_safe_byte)
 }

@@ -1,15 +1,15 @@
-//! Who may call JSON-RPC, and which methods: what a node and the gateway have in common. Without settings everybody may
-//! call everything.
+//! Access control for JSON-RPC, shared by the node and the gateway: who may call, and which
+//! methods. Without settings, everybody may call everything.
 //!
-//! A caller sends a secret as a bearer token or a Basic password, with each request over HTTP and with the one that opens
-//! a WebSocket. Three kinds are accepted, beside each other where several are set:
+//! A caller sends a secret as a bearer token or a Basic password, with each HTTP request and with
+//! the request that opens a WebSocket. Three kinds of secret are accepted, in any combination:
 //!
-//! - a token of a file;
-//! - a JSON Web Token (RFC 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API
-//!   make them;
+//! - a token from a token file;
+//! - a JSON Web Token (RFC 7519) signed with HMAC-SHA256 within the last minute, as clients of
+//!   geth's and Besu's Engine API make them;
 //! - a JSON Web Token of an [outside issuer](JwtIssuer).
 //!
-//! A call must be allowed by the server's list of methods, and by that of its token.
+//! A call must be allowed by both the server's list of methods and the token's list.
 //!
 //! Admin and read tokens use the same [`TokenFile`].
 
@@ -55,15 +55,16 @@ use crate::{
     refusals::{Refusals, Requester},
 };
 
-/// Length of the secret that signs JSON Web Tokens, bytes, as the Engine API has it.
+/// Length of the secret that signs JSON Web Tokens, as the Engine API specifies it.
 const JWT_SECRET_BYTES: usize = 32;
-/// Largest difference between the time of a JSON Web Token and this clock, seconds, as the Engine API has it.
+/// Largest difference between a JSON Web Token's issue time and the local clock, in seconds, as the
+/// Engine API specifies it.
 const MAX_JWT_AGE_S: f64 = 60.0;
 
-/// Why a request is not answered.
+/// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unauthorized {
-    /// The request shows no secret.
+    /// The request carries no secret.
     #[error(
         "unauthorized: no token; send the header `Authorization: Bearer TOKEN`, or put it into the URL: https://NAME:TOKEN@HOST"
     )]
@@ -73,13 +74,13 @@ pub enum Unauthorized {
         "unauthorized: Basic authentication from this web page needs its origin in RPC_CORS; `*` and `local` do not count"
     )]
     OriginNotListed,
-    /// The secret is neither a current token nor a JSON Web Token with a right signature.
+    /// The secret is neither a current token nor a JSON Web Token with a valid signature.
     #[error("unauthorized: wrong token, or signed with another key or algorithm")]
     Wrong,
-    /// The claims of the JSON Web Token lack the time at which it was made.
+    /// The JSON Web Token lacks the claim `iat`, the time at which it was issued.
     #[error("unauthorized: the JSON Web Token has no claim `iat`")]
     NoTime,
-    /// The JSON Web Token was made too long ago, or expired, or its time is yet to come.
+    /// The JSON Web Token has expired, or its issue time is too far in the past or the future.
     #[error(
         "unauthorized: the JSON Web Token was not issued within the last 60 seconds; create one per \
          request, and check for clock skew"
@@ -98,25 +99,25 @@ pub enum Unauthorized {
     NoIssuerKeys,
 }
 
-/// A reason, and whom it concerns.
+/// Why a request is refused, and whose request it was if that is known.
 #[derive(Debug)]
 struct Refusal {
-    why: Unauthorized,
+    reason: Unauthorized,
     /// The subject of a token whose signature is valid.
     jwt_subject: Option<String>,
 }
 
 impl From<Unauthorized> for Refusal {
-    fn from(why: Unauthorized) -> Self {
+    fn from(reason: Unauthorized) -> Self {
         Self {
-            why,
+            reason,
             jwt_subject: None,
         }
     }
 }
 
 impl Unauthorized {
-    /// Stable name, for clients and tools.
+    /// Returns a stable name, for clients and tools.
     pub fn code(self) -> &'static str {
         match self {
             Self::Missing => "token_missing",
@@ -130,25 +131,26 @@ impl Unauthorized {
     }
 }
 
-/// Adds the challenges of a 401 response. Browsers and wget send the password of a URL only after a Basic challenge.
+/// Adds the challenges of a 401 response. Browsers and wget send the password of a URL only after a
+/// Basic challenge.
 pub fn challenge(response: &mut HeaderMap) {
     for scheme in ["Bearer", r#"Basic realm="JSON-RPC""#] {
         response.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
     }
 }
 
-/// What callers must show, and what they may call.
+/// The credentials that callers must present, and the methods that they may call.
 #[derive(Clone, Debug, Default)]
 pub struct RpcAccess {
-    /// Tokens that are shown as they are.
+    /// Static tokens, which callers send verbatim.
     pub token: Option<TokenFile>,
-    /// The secret of JSON Web Tokens.
+    /// The shared secret that signs JSON Web Tokens.
     pub jwt: Option<JwtSecret>,
     /// The outside issuer of JSON Web Tokens.
     pub issuer: Option<JwtIssuer>,
     /// Methods that may be called.
     pub methods: AllowedMethods,
-    /// Where refused requests and denied calls are noted.
+    /// Where refused requests and denied calls are counted and logged.
     pub refusals: Refusals,
 }
 
@@ -158,19 +160,21 @@ impl RpcAccess {
         self.token.is_none() && self.jwt.is_none() && self.issuer.is_none()
     }
 
-    /// Checks the secret of a request, and returns its rights. A server that browsers reach calls [`Self::admit_from`].
+    /// Checks the secret of a request, and returns the caller's rights. A server that browsers can
+    /// reach calls [`Self::admit_from`] instead.
     ///
     /// # Errors
-    /// When the request must not be answered.
+    /// When the request must be refused.
     pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Unauthorized> {
-        self.check(headers, now).map_err(|refusal| refusal.why)
+        self.check(headers, now).map_err(|refusal| refusal.reason)
     }
 
-    /// As [`Self::admit`], but refuses a password that a browser may have added by itself for a page that is not listed.
-    /// Refusals are noted with `address`.
+    /// Works like [`Self::admit`], but also refuses a Basic password from a web page whose origin
+    /// is not listed, because the browser may have added a cached password by itself. Refusals are
+    /// counted, and logged with `address`.
     ///
     /// # Errors
-    /// When the request must not be answered.
+    /// When the request must be refused.
     pub fn admit_from(
         &self,
         origins: &Origins,
@@ -187,13 +191,13 @@ impl RpcAccess {
             self.check(headers, now)
         };
 
-        let grant = checked.map_err(|Refusal { why, jwt_subject }| {
+        let grant = checked.map_err(|refusal: Refusal| {
             let requester = Requester {
-                jwt_subject: jwt_subject.as_deref(),
+                jwt_subject: refusal.jwt_subject.as_deref(),
                 ..Requester::at(address)
             };
-            self.refusals.note(why.code(), requester);
-            why
+            self.refusals.note(refusal.reason.code(), requester);
+            refusal.reason
         })?;
 
         if let Some((issuer, subject)) = self.issuer.as_ref().zip(grant.jwt_subject()) {
@@ -211,13 +215,16 @@ impl RpcAccess {
         }
 
         let password = basic_auth::password(headers).ok_or(Unauthorized::Missing)?;
-        // MetaMask sends the password of a URL without decoding it.
+        // If the password fails, try it percent-decoded: MetaMask sends the password of a URL
+        // without decoding it.
         self.grant(&password, now).or_else(|_| {
             let decoded = basic_auth::percent_decoded(&password);
             self.grant(&String::from_utf8_lossy(&decoded), now)
         })
     }
 
+    /// Tries a secret as each kind of credential: a static token, a JSON Web Token signed with the
+    /// shared secret, and a JSON Web Token of the issuer.
     fn grant(&self, secret: &str, now: SystemTime) -> Result<Grant, Refusal> {
         if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(secret)) {
             return Ok(grant);
@@ -233,8 +240,8 @@ impl RpcAccess {
         }
     }
 
-    /// Applies each edit of the token file and of the issuer's keys, and warns of entries for which no method `exists`.
-    /// Never ends.
+    /// Applies each edit of the token file and of the issuer's keys, and warns of listed methods
+    /// for which `exists` returns false. Never returns.
     pub async fn keep_current(self, exists: fn(&str) -> bool) {
         let tokens = async {
             match self.token {
@@ -256,7 +263,7 @@ impl RpcAccess {
     }
 }
 
-/// Why a text is no secret of JSON Web Tokens.
+/// The error for a text that is not a valid secret for JSON Web Tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {JWT_SECRET_BYTES} bytes in hexadecimal; `openssl rand -hex 32` generates them")]
 pub struct NoJwtSecret;
@@ -290,40 +297,46 @@ struct JwtHeader {
     alg: String,
 }
 
-/// The claims that count.
+/// The claims that are checked in a token signed with the shared secret.
 #[derive(Deserialize)]
 struct JwtClaims {
-    /// When the token was made, seconds since 1970.
+    /// When the token was issued, in seconds since 1970.
     iat: Option<f64>,
-    /// When it ends, seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     exp: Option<f64>,
 }
 
 impl JwtSecret {
+    /// Verifies a token's signature, algorithm and times, and returns its rights.
     fn check(&self, token: &str, now: SystemTime) -> Result<Grant, Unauthorized> {
-        let (signed, signature) = token.rsplit_once('.').ok_or(Unauthorized::Wrong)?;
-        let (header, claims) = signed.split_once('.').ok_or(Unauthorized::Wrong)?;
-        let signature = URL_SAFE_NO_PAD.decode(signature);
-        let signature = signature.map_err(|_| Unauthorized::Wrong)?;
+        let (signed_text, signature) = token.rsplit_once('.').ok_or(Unauthorized::Wrong)?;
+        let (header, claims) = signed_text.split_once('.').ok_or(Unauthorized::Wrong)?;
+        let signature = URL_SAFE_NO_PAD
+            .decode(signature)
+            .map_err(|_| Unauthorized::Wrong)?;
+
         let mut mac =
             Hmac::<Sha256>::new_from_slice(&self.0[..]).expect("HMAC takes keys of any length");
-        mac.update(signed.as_bytes());
-        // Takes the same time for every wrong signature.
+        mac.update(signed_text.as_bytes());
+        // `verify_slice` compares in constant time.
         mac.verify_slice(&signature)
             .map_err(|_| Unauthorized::Wrong)?;
-        let header: JwtHeader = part(header).ok_or(Unauthorized::Wrong)?;
+
+        let header: JwtHeader = decode_jwt_part(header).ok_or(Unauthorized::Wrong)?;
         if header.alg != "HS256" {
             return Err(Unauthorized::Wrong);
         }
-        let claims: JwtClaims = part(claims).ok_or(Unauthorized::Wrong)?;
-        let made = claims.iat.ok_or(Unauthorized::NoTime)?;
-        let is_new = (unix_seconds(now) - made).abs() <= MAX_JWT_AGE_S;
-        if !is_new || claims.exp.is_some_and(|end| end <= unix_seconds(now)) {
+
+        let claims: JwtClaims = decode_jwt_part(claims).ok_or(Unauthorized::Wrong)?;
+        let issued_at = claims.iat.ok_or(Unauthorized::NoTime)?;
+        let is_fresh = (unix_seconds(now) - issued_at).abs() <= MAX_JWT_AGE_S;
+        let has_expired = claims.exp.is_some_and(|exp| exp <= unix_seconds(now));
+        if !is_fresh || has_expired {
             return Err(Unauthorized::Stale);
         }
 
         Ok(Grant::default().limited_by(ClaimedRights {
-            expiry: claims.exp.and_then(|end| expiry_of(end, now)),
+            expiry: claims.exp.and_then(|exp| expiry_of(exp, now)),
             ..ClaimedRights::default()
         }))
     }
@@ -334,14 +347,15 @@ fn unix_seconds(time: SystemTime) -> f64 {
     since_1970.as_secs_f64()
 }
 
-/// Returns the instant of a claim `exp` that lies after `now`; `None` if no clock reaches it.
+/// Converts a claim `exp` that lies after `now` to an instant of the monotonic clock. Returns
+/// `None` if the time is too far ahead to be represented.
 fn expiry_of(expires_at: f64, now: SystemTime) -> Option<Instant> {
     let lifetime = Duration::try_from_secs_f64(expires_at - unix_seconds(now)).ok()?;
     Instant::now().checked_add(lifetime)
 }
 
-/// Reads a part of a JSON Web Token.
-fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
+/// Decodes the header or the claims of a JSON Web Token.
+fn decode_jwt_part<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 

@@ -13,15 +13,17 @@ use std::{
 
 use tracing_subscriber::{EnvFilter, Registry, filter::ParseError, fmt, prelude::*, reload};
 
-/// Interval at which a repeated warning is logged: often enough to see that the problem persists, too seldom to fill
-/// a disk.
+/// Interval at which a repeated warning is logged: often enough to see that the problem persists,
+/// too seldom to fill a disk.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Directives for libraries that log whole requests: those to Docker hold the tokens of nodes. `error` is what counts for
-/// everything where a filter says nothing.
-const SECRETIVE: &str = "error,bollard=info";
+/// The directives that every filter starts with. `error` applies to all targets that the filter
+/// does not cover. `bollard` is capped because it logs whole requests to Docker, which contain the
+/// tokens of nodes.
+const BASE_DIRECTIVES: &str = "error,bollard=info";
 
-/// Crates that log, and whose names consist of letters only.
+/// Crates that log, and whose names consist of letters only. Any other directive of only letters is
+/// taken for a misspelt level.
 const PLAIN_TARGETS: [&str; 18] = [
     "alloy",
     "arc",
@@ -64,27 +66,31 @@ impl FromStr for LogFormat {
     }
 }
 
-/// Returns a filter such as `info,axolotl_node=debug` with the level names of other programs replaced by ours.
+/// Returns a filter such as `info,axolotl_node=debug` with the level names of other programs
+/// replaced by ours.
 ///
 /// # Errors
 /// When a part of the filter is not a directive.
 pub fn parse_filter(filter: &str) -> Result<String, FilterError> {
-    let directives = filter
+    let filter = filter
         .split(',')
         .map(str::trim)
-        .filter(|directive| !directive.is_empty());
-    let filter = directives
-        .map(normalised)
+        .filter(|directive| !directive.is_empty())
+        .map(normalise_directive)
         .collect::<Result<Vec<_>, _>>()?
         .join(",");
+
     EnvFilter::builder().parse(&filter)?;
     Ok(filter)
 }
 
-fn normalised(directive: &str) -> Result<String, FilterError> {
-    let (target, name) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
-    let lower = name.trim().to_ascii_lowercase();
-    let severity = match lower.as_str() {
+/// Returns a directive with its level translated to the name that `tracing` uses.
+fn normalise_directive(directive: &str) -> Result<String, FilterError> {
+    let level_start = directive.rfind('=').map_or(0, |index| index + 1);
+    let (target, level) = directive.split_at(level_start);
+    let lowercase_level = level.trim().to_ascii_lowercase();
+
+    let severity = match lowercase_level.as_str() {
         "warning" | "warnings" => "warn",
         "err" | "fatal" | "crit" | "critical" => "error",
         "information" | "notice" => "info",
@@ -93,37 +99,40 @@ fn normalised(directive: &str) -> Result<String, FilterError> {
         "none" => "off",
         known @ ("off" | "error" | "warn" | "info" | "debug" | "trace") => known,
         // The library would take a misspelt level for a crate, and log nothing else.
-        _ if directive
-            .chars()
-            .all(|c| c.is_alphabetic() || " .;!'\"".contains(c))
-            && !PLAIN_TARGETS.contains(&directive) =>
-        {
+        _ if is_misspelt_level(directive) => {
             return Err(FilterError::Unknown {
                 directive: directive.to_owned(),
             });
         }
-        _ => name,
+        _ => level,
     };
     Ok(format!("{target}{severity}"))
+}
+
+/// Returns whether a directive that is not a level was probably meant as one: it has only letters
+/// and the punctuation of a sentence, and is not the name of a known crate.
+fn is_misspelt_level(directive: &str) -> bool {
+    let is_prose = |c: char| c.is_alphabetic() || " .;!'\"".contains(c);
+    directive.chars().all(is_prose) && !PLAIN_TARGETS.contains(&directive)
 }
 
 /// The filter in use.
 struct Filter {
     handle: reload::Handle<EnvFilter, Registry>,
-    /// Directives that come before those of people.
-    quiet: &'static str,
+    /// Directives for libraries that log too much. They precede the user's directives.
+    quiet_directives: &'static str,
 }
 
-/// Set once the process logs.
+/// Set when logging starts.
 static FILTER: OnceLock<Filter> = OnceLock::new();
 
-/// Why a filter is not used.
+/// Why a filter cannot be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
-    /// A part of it is not a directive.
+    /// A part of the filter is not a directive.
     #[error("{0}; expected a level such as debug, or info,axolotl_engine=debug")]
     Directive(#[from] ParseError),
-    /// A part of it is neither a log level nor a crate.
+    /// A part of the filter is neither a log level nor a crate.
     #[error(
         "{directive:?} is not a log level; expected error, warn, info, debug or trace, or CRATE=LEVEL"
     )]
@@ -140,8 +149,8 @@ pub enum FilterError {
 }
 
 /// Returns all directives; of two for the same target, the later one counts.
-fn joined(quiet: &str, filter: &str) -> String {
-    [SECRETIVE, quiet, filter].join(",")
+fn all_directives(quiet: &str, filter: &str) -> String {
+    [BASE_DIRECTIVES, quiet, filter].join(",")
 }
 
 /// Replaces the filter of [`init`].
@@ -150,69 +159,76 @@ fn joined(quiet: &str, filter: &str) -> String {
 /// When the filter is not valid; the old one stays.
 pub fn set_filter(filter: &str) -> Result<(), FilterError> {
     let current = FILTER.get().ok_or(FilterError::NoLog)?;
-    let parsed = EnvFilter::builder().parse(joined(current.quiet, &parse_filter(filter)?))?;
+    let directives = all_directives(current.quiet_directives, &parse_filter(filter)?);
+    let parsed = EnvFilter::builder().parse(directives)?;
     Ok(current.handle.reload(parsed)?)
 }
 
 /// Starts logging to standard error. Directives of `filter` that are invalid are left out.
 /// `quiet` has directives for libraries that log too much; a filter that names them wins.
 ///
-/// A line that cannot be written is lost: a server outlives the terminal, pipe or disk that took its
-/// log. (The library would complain on the same broken stream, and panic over that.)
+/// A line that cannot be written is dropped, so that a server outlives the terminal, pipe or disk
+/// that took its log. (By default, the library would report the error on the same broken stream,
+/// and panic when that fails too.)
 ///
-/// A panic anywhere is logged and ends the process: a server that lost one of its tasks must not continue as if all
-/// of them were running.
+/// A panic anywhere is logged and ends the process: a server that lost one of its tasks must not
+/// continue as if all of them were running.
 pub fn init(format: LogFormat, quiet: &'static str, filter: &str) {
     start(format, false, quiet, filter);
 }
 
-/// As [`init`]. At the default level, text has no spans, and no lines with the field `minor`; JSON has both.
+/// Starts logging like [`init`]. At the default level, the text format omits spans, and lines with
+/// the field `minor`. The JSON format keeps both.
 pub fn init_concise(format: LogFormat, quiet: &'static str, filter: &str) {
     start(format, true, quiet, filter);
 }
 
 fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str) {
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(joined(quiet, filter)));
-    // A second log would fail below.
-    let _ = FILTER.set(Filter { handle, quiet });
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(all_directives(quiet, filter)));
+    // `set` fails only on a second call, which also fails at `init()` below.
+    let _ = FILTER.set(Filter {
+        handle,
+        quiet_directives: quiet,
+    });
+
     let registry = tracing_subscriber::registry().with(filter);
     let layer = fmt::layer()
         .with_writer(std::io::stderr)
         .log_internal_errors(false);
-    let (text, colours) = (
-        fmt::format().with_target(false),
-        std::io::stderr().is_terminal(),
-    );
+    let text_format = fmt::format().with_target(false);
+    let has_colours = std::io::stderr().is_terminal();
+
     match format {
         LogFormat::Text if is_concise => registry
             .with(
                 layer
-                    .with_ansi(colours)
-                    .event_format(concise::Concise(text)),
+                    .with_ansi(has_colours)
+                    .event_format(concise::Concise(text_format)),
             )
             .init(),
         LogFormat::Text => registry
-            .with(layer.with_ansi(colours).event_format(text))
+            .with(layer.with_ansi(has_colours).event_format(text_format))
             .init(),
         LogFormat::Json => registry.with(layer.json().flatten_event(true)).init(),
     }
+
     crate::panics::install_hook();
 }
 
 /// Rate limit for a repeated warning.
 #[derive(Debug, Default)]
 pub struct LogThrottle {
-    last: Option<Instant>,
+    last_logged_at: Option<Instant>,
 }
 
 impl LogThrottle {
-    /// Calls `log`, unless the last call was less than ten seconds ago.
+    /// Calls `log`, unless a warning was logged less than ten seconds ago.
     pub fn log(&mut self, log: impl FnOnce()) {
-        if self
-            .last
-            .is_none_or(|last| last.elapsed() >= REPEAT_INTERVAL)
-        {
-            self.last = Some(Instant::now());
+        let is_due = self
+            .last_logged_at
+            .is_none_or(|logged_at| logged_at.elapsed() >= REPEAT_INTERVAL);
+        if is_due {
+            self.last_logged_at = Some(Instant::now());
             log();
         }
     }

@@ -1,9 +1,11 @@
 //! TLS of the HTTP servers: rustls with `ring`, TLS 1.2 and 1.3.
 //!
-//! A server loads its certificate again every ten seconds. Connections from then on get the new one;
-//! open ones stay as they are. One that cannot be used is reported, and the previous one stays in use.
+//! A server reloads its certificate every ten seconds. New connections get the new certificate, and
+//! open connections are not affected. If the new certificate cannot be used, the fault is logged
+//! and the previous certificate stays in use.
 //!
-//! A client that speaks plain HTTP gets an answer that says so. One that speaks an old TLS gets an alert, and is logged.
+//! A client that speaks plain HTTP gets a response that says so. A client with an obsolete TLS
+//! version gets an alert, and is logged.
 
 mod expiry;
 pub(crate) mod fields;
@@ -41,19 +43,21 @@ use crate::{
     telemetry::LogThrottle,
 };
 
-/// Interval at which a certificate is loaded again: soon after a tool has renewed them, and far from any load.
+/// Interval at which a certificate is reloaded: short enough to pick up a renewal soon, and long
+/// enough to cost next to nothing.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for a handshake: three round trips over the worst connection, and a busy machine.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// First byte of every TLS connection: a record of the handshake (RFC 8446, section 5.1).
-const HANDSHAKE: u8 = 22;
-/// Most bytes of a plain request that are read before its connection is closed: those of a usual one.
+/// First byte of every TLS connection: the type of a handshake record (RFC 8446, section 5.1).
+const HANDSHAKE_RECORD_TYPE: u8 = 22;
+/// The most bytes of a plain HTTP request that are read before its connection is closed. A usual
+/// request fits.
 const MAX_PLAIN_BYTES: u64 = 64 << 10;
-/// Answer to a plain request.
+/// The response to a plain HTTP request.
 const PLAIN_ANSWER: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
     plain HTTP: this port speaks TLS; call it with https://\n";
 
-/// Returns the cryptography of all TLS in this program.
+/// Returns the cryptography provider for all TLS in this program.
 #[allow(
     deprecated,
     reason = "ring lacks post-quantum key exchange; see decision 21"
@@ -82,12 +86,12 @@ pub enum CertificateFault {
         /// The file.
         path: PathBuf,
     },
-    /// A file cannot be used without a certificate that has a flaw.
+    /// A certificate has a flaw, and the file cannot be used without that certificate.
     #[error("{}: {certificate}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Which one, and its flaw.
+        /// The certificate's line, and its flaw.
         certificate: SkippedCertificate,
     },
     /// A file holds no key.
@@ -123,7 +127,8 @@ pub enum HandshakeFault {
     Refused(AlertDescription),
 }
 
-/// Returns the fault behind an error of a handshake, if it is one that a person can correct.
+/// Replaces a handshake error with a [`HandshakeFault`] if a person can correct its cause. Returns
+/// any other error unchanged.
 fn explain(error: io::Error) -> io::Error {
     let cause = error
         .get_ref()
@@ -132,7 +137,7 @@ fn explain(error: io::Error) -> io::Error {
         Some(rustls::Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled
-            // Clients name them since TLS 1.2.
+            // Clients list their signature algorithms only since TLS 1.2.
             | PeerIncompatible::SignatureAlgorithmsExtensionRequired,
         )) => HandshakeFault::OldVersion,
         Some(rustls::Error::AlertReceived(alert)) => HandshakeFault::Refused(*alert),
@@ -142,30 +147,31 @@ fn explain(error: io::Error) -> io::Error {
 }
 
 fn is_old_version(error: &io::Error) -> bool {
-    let cause = error.get_ref();
-    let fault = cause.and_then(|cause| cause.downcast_ref::<HandshakeFault>());
+    let fault = error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<HandshakeFault>());
     fault == Some(&HandshakeFault::OldVersion)
 }
 
 /// The certificate that new connections get.
 #[derive(Debug)]
-struct Current(RwLock<Arc<CertifiedKey>>);
+struct CurrentCertificate(RwLock<Arc<CertifiedKey>>);
 
-impl ResolvesServerCert for Current {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let current = self.0.read();
         Some(Arc::clone(&current))
     }
 }
 
-type Load = dyn Fn() -> Result<CertifiedKey, CertificateFault> + Send + Sync;
+type LoadCertificate = dyn Fn() -> Result<CertifiedKey, CertificateFault> + Send + Sync;
 
 struct Inner {
     config: Arc<ServerConfig>,
-    current: Arc<Current>,
+    current: Arc<CurrentCertificate>,
     expiry: Expiry,
-    refusals: Mutex<LogThrottle>,
-    load: Box<Load>,
+    old_version_log_throttle: Mutex<LogThrottle>,
+    load: Box<LoadCertificate>,
 }
 
 /// TLS of one server. Clones share the certificate.
@@ -186,9 +192,11 @@ impl ServerTls {
     pub fn new(
         load: impl Fn() -> Result<CertifiedKey, CertificateFault> + Send + Sync + 'static,
     ) -> Result<Self, CertificateFault> {
-        let (first, expiry) = (load()?, Expiry::default());
-        expiry.follow(&first);
-        let current = Arc::new(Current(RwLock::new(Arc::new(first))));
+        let certificate = load()?;
+        let expiry = Expiry::default();
+        expiry.update(&certificate);
+
+        let current = Arc::new(CurrentCertificate(RwLock::new(Arc::new(certificate))));
         let resolver = Arc::clone(&current);
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -196,16 +204,18 @@ impl ServerTls {
             .with_no_client_auth()
             .with_cert_resolver(resolver);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
+
         Ok(Self(Arc::new(Inner {
             config: Arc::new(config),
             current,
             expiry,
-            refusals: Mutex::default(),
+            old_version_log_throttle: Mutex::default(),
             load: Box::new(load),
         })))
     }
 
-    /// Returns the TLS of a server whose certificate chain and key lie in PEM files. They are read again every ten seconds.
+    /// Returns the TLS of a server whose certificate chain and key are in PEM files. The files are
+    /// read again every ten seconds.
     ///
     /// # Errors
     /// When the files cannot be read, or do not belong together.
@@ -213,10 +223,11 @@ impl ServerTls {
         Self::new(move || read_pair(&certificate, &key))
     }
 
-    /// As [`Self::from_files`], for the settings `TLS_CERT_FILE` and `TLS_KEY_FILE`; `None` when neither names a file.
+    /// Calls [`Self::from_files`] with the settings `TLS_CERT_FILE` and `TLS_KEY_FILE`. Returns
+    /// `None` if neither is set.
     ///
     /// # Errors
-    /// When only one of them does, or as above.
+    /// When only one of the two is set, or as [`Self::from_files`].
     pub fn from_settings(
         certificate: Option<PathBuf>,
         key: Option<PathBuf>,
@@ -228,41 +239,43 @@ impl ServerTls {
         }
     }
 
-    /// Returns the metric with the end of the certificate.
+    /// Returns the metrics of the certificate's expiry.
     pub fn expiry(&self) -> &Expiry {
         &self.0.expiry
     }
 
-    /// Loads the certificate again, for new connections. Returns whether it is another one.
+    /// Loads the certificate again, for new connections. Returns whether it has changed.
     ///
     /// # Errors
     /// When it cannot be used; the previous one stays in use.
     pub fn reload(&self) -> Result<bool, CertificateFault> {
         let loaded = (self.0.load)()?;
+
         let mut current = self.0.current.0.write();
-        let is_other = current.cert != loaded.cert;
-        if is_other {
-            self.0.expiry.follow(&loaded);
+        let has_changed = current.cert != loaded.cert;
+        if has_changed {
+            self.0.expiry.update(&loaded);
             *current = Arc::new(loaded);
         }
-        Ok(is_other)
+        Ok(has_changed)
     }
 
-    /// Reloads the certificate at every interval; never ends.
+    /// Reloads the certificate at every interval. Never returns.
     pub(crate) async fn keep_current(&self) {
-        let mut reported = None;
+        // A lasting fault is logged once, and again only if its kind changes.
+        let mut logged_fault_kind = None;
         loop {
             sleep(RELOAD_INTERVAL).await;
-            reported = match self.reload() {
-                Ok(is_other) => {
-                    if is_other {
+            logged_fault_kind = match self.reload() {
+                Ok(has_changed) => {
+                    if has_changed {
                         tracing::info!("new connections get another certificate");
                     }
                     None
                 }
                 Err(fault) => {
                     let kind = Some(discriminant(&fault));
-                    if kind != reported {
+                    if kind != logged_fault_kind {
                         tracing::warn!("the previous certificate stays in use: {fault}");
                     }
                     kind
@@ -273,30 +286,36 @@ impl ServerTls {
 
     /// Performs the handshake of a new connection.
     pub(crate) async fn accept(self, stream: ClientStream) -> io::Result<TlsStream<ClientStream>> {
-        let (client, config) = (stream.client(), Arc::clone(&self.0.config));
-        // In a box: it is far larger than what the connection keeps afterwards.
+        let client = stream.client();
+        let config = Arc::clone(&self.0.config);
+
+        // Box the handshake, because its future is far larger than what the connection keeps
+        // afterwards.
         let handshake = Box::pin(async move {
-            if stream.first_byte().await? != HANDSHAKE {
+            if stream.first_byte().await? != HANDSHAKE_RECORD_TYPE {
                 answer_plain(stream).await?;
                 return Err(io::Error::other(HandshakeFault::Plain));
             }
             let acceptor = TlsAcceptor::from(config);
             acceptor.accept(stream).await.map_err(explain)
         });
-        let ended = timeout(HANDSHAKE_TIMEOUT, handshake).await;
-        let ended = ended.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        if let Err(error) = &ended
+        let outcome = timeout(HANDSHAKE_TIMEOUT, handshake)
+            .await
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+
+        if let Err(error) = &outcome
             && is_old_version(error)
         {
-            self.report_old(client, error);
+            self.log_old_version(client, error);
         }
-        ended
+        outcome
     }
 
-    /// Logs that a client was refused which shows its user no more than the number of an alert.
-    fn report_old(&self, client: Option<SocketAddr>, error: &io::Error) {
-        let mut refusals = self.0.refusals.lock();
-        refusals.log(|| tracing::warn!(?client, "a connection was refused: {error}"));
+    /// Logs that a client was refused for its obsolete TLS version. Such a client shows its user
+    /// only the number of an alert, so the explanation has to be in the server's log.
+    fn log_old_version(&self, client: Option<SocketAddr>, error: &io::Error) {
+        let mut throttle = self.0.old_version_log_throttle.lock();
+        throttle.log(|| tracing::warn!(?client, "a connection was refused: {error}"));
     }
 }
 
@@ -304,39 +323,49 @@ impl ServerTls {
 async fn answer_plain(mut stream: ClientStream) -> io::Result<()> {
     stream.write_all(PLAIN_ANSWER.as_bytes()).await?;
     stream.shutdown().await?;
-    // Closed with unread bytes, the connection would be reset, and the answer lost with it.
+
+    // Drain the request. Closing with unread bytes would reset the connection, and the client would
+    // lose the response.
     copy(&mut stream.take(MAX_PLAIN_BYTES), &mut sink()).await?;
     Ok(())
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, CertificateFault> {
-    let read = crate::user_file::read(path).map(Zeroizing::new);
-    read.map_err(|source| CertificateFault::Io {
-        path: path.to_owned(),
-        source,
-    })
+    crate::user_file::read(path)
+        .map(Zeroizing::new)
+        .map_err(|source| CertificateFault::Io {
+            path: path.to_owned(),
+            source,
+        })
 }
 
+/// Reads a certificate chain and its private key from PEM files.
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
     let Bundle {
         certificates,
         skipped,
     } = Bundle::parse(&read(certificate)?);
-    let blame = |skipped: &SkippedCertificate| CertificateFault::Damaged {
+    let damaged = |skipped: &SkippedCertificate| CertificateFault::Damaged {
         path: certificate.to_owned(),
         certificate: *skipped,
     };
 
     // A file that is still being written must not replace the chain in use.
-    if let Some(cut) = skipped.iter().find(|one| one.flaw == PemFlaw::Undecodable) {
-        return Err(blame(cut));
+    let truncated = skipped
+        .iter()
+        .find(|entry| entry.flaw == PemFlaw::Undecodable);
+    if let Some(truncated) = truncated {
+        return Err(damaged(truncated));
     }
 
-    // Without the server's own certificate, the key would seem to be the wrong one.
-    pair(certificates, certificate, key).map_err(|fault| skipped.first().map_or(fault, blame))
+    // On failure, report a skipped certificate if there is one. It may be the server's own, without
+    // which the key would seem to be the wrong one.
+    pair_with_key(certificates, certificate, key)
+        .map_err(|fault| skipped.first().map_or(fault, damaged))
 }
 
-fn pair(
+/// Reads the private key, and checks that it belongs to the first certificate of `chain`.
+fn pair_with_key(
     chain: Vec<CertificateDer<'static>>,
     certificate: &Path,
     key: &Path,
@@ -345,11 +374,12 @@ fn pair(
         let path = certificate.to_owned();
         return Err(CertificateFault::NoCertificate { path });
     }
-    let private = pem::private_key(&read(key)?);
-    let private = private.ok_or_else(|| CertificateFault::NoKey {
+
+    let private_key = pem::private_key(&read(key)?).ok_or_else(|| CertificateFault::NoKey {
         path: key.to_owned(),
     })?;
-    CertifiedKey::from_der(chain, private, &provider()).map_err(|error| match error {
+
+    CertifiedKey::from_der(chain, private_key, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => CertificateFault::OtherKey {
             key: key.to_owned(),
             certificate: certificate.to_owned(),

@@ -1,8 +1,10 @@
-//! Sends spans to a collector of traces: OTLP over HTTP with JSON (opentelemetry-proto 1.x), in batches.
+//! Sends spans to a trace collector in batches, as OTLP (opentelemetry-proto 1.x) over HTTP with
+//! JSON.
 //!
-//! The first 16 bytes of a transaction's hash are its trace id, and the next 8 the id of the span of the call that handed it in,
-//! so the spans of all nodes form one trace although no node talks to another about it. A node that joins is followed in the
-//! same way, by registry and node.
+//! The first 16 bytes of a transaction's hash are its trace id. The next 8 are the id of the root
+//! span, the call that submitted the transaction. So the spans of all nodes form one trace,
+//! although the nodes exchange no trace context. The registry and a joining node trace the join in
+//! the same way.
 
 use std::{
     fmt::Display,
@@ -16,27 +18,27 @@ use serde_json::{Value, json};
 use tokio::{sync::watch, time::MissedTickBehavior};
 
 /// Interval at which spans are sent.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Spans in one request: 200 kB of JSON.
-const BATCH: usize = 512;
-/// Time for one request. Meanwhile spans wait, and what does not fit is dropped.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The most spans in one request, which makes 200 kB of JSON.
+const MAX_BATCH_SPANS: usize = 512;
+/// Timeout of one request. Meanwhile new spans queue up, and are dropped if the queue is full.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the collector did not take a batch.
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
-    /// It does not answer.
+    /// The collector does not answer.
     #[error("the collector is unreachable: {0}")]
     Http(#[from] reqwest::Error),
-    /// It refuses the spans.
+    /// The collector refuses the spans.
     #[error("the collector returned status {0}")]
     Status(StatusCode),
 }
 
-/// Returns the address of a collector.
+/// Parses the URL of a collector.
 ///
 /// # Errors
-/// Says what is expected.
+/// When the text is not an `http://` URL with a host. The error says what is expected.
 pub fn endpoint(text: &str) -> Result<Url, &'static str> {
     match Url::parse(text) {
         Ok(url) if url.scheme() == "http" && url.has_host() => Ok(url),
@@ -48,14 +50,15 @@ pub fn endpoint(text: &str) -> Result<Url, &'static str> {
 #[derive(Debug)]
 pub struct Exporter<L> {
     http: reqwest::Client,
-    address: String,
+    traces_url: String,
     spans: Spans,
     service: &'static str,
-    label: watch::Receiver<L>,
+    instance_label: watch::Receiver<L>,
 }
 
 impl<L: Display> Exporter<L> {
-    /// Returns what sends the spans of a process of this service, whose label may change.
+    /// Creates the exporter for one process of `service`. `label` names the process, and may
+    /// change while it runs.
     ///
     /// # Errors
     /// When the HTTP client cannot be made.
@@ -66,45 +69,50 @@ impl<L: Display> Exporter<L> {
         label: watch::Receiver<L>,
     ) -> reqwest::Result<Self> {
         let http = crate::http_client::builder()
-            .timeout(TIMEOUT)
+            .timeout(REQUEST_TIMEOUT)
             .no_proxy()
             .build()?;
         let base = endpoint.as_str().trim_end_matches('/');
+
         Ok(Self {
             http,
-            address: format!("{base}/v1/traces"),
+            traces_url: format!("{base}/v1/traces"),
             spans,
             service,
-            label,
+            instance_label: label,
         })
     }
 
-    /// Sends what there is, until the process ends.
+    /// Sends the queued spans periodically, until the process ends.
     pub async fn run(self) {
-        let mut tick = tokio::time::interval(INTERVAL);
+        let mut tick = tokio::time::interval(EXPORT_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_away = false;
+
+        // Log only the start and the end of an outage, not every failure.
+        let mut is_collector_down = false;
         loop {
             tick.tick().await;
             let outcome = self.flush().await;
             match &outcome {
-                Err(error) if !is_away => tracing::warn!(
+                Err(error) if !is_collector_down => tracing::warn!(
                     %error,
                     "traces are lost until the collector at OTEL_EXPORTER_OTLP_ENDPOINT takes them"
                 ),
-                Ok(()) if is_away => tracing::info!("the collector takes traces again"),
+                Ok(()) if is_collector_down => tracing::info!("the collector takes traces again"),
                 _ => {}
             }
-            is_away = outcome.is_err();
+            is_collector_down = outcome.is_err();
         }
     }
 
+    /// Sends batches until the queue is empty or a request fails. A failed batch is dropped.
     async fn flush(&self) -> Result<(), ExportError> {
         loop {
-            let batch = self.spans.take(BATCH);
+            let batch = self.spans.take(MAX_BATCH_SPANS);
             if batch.is_empty() {
                 return Ok(());
             }
+
             let sent = self.post(&batch).await;
             match &sent {
                 Ok(()) => self.spans.sent(batch.len()),
@@ -115,10 +123,14 @@ impl<L: Display> Exporter<L> {
     }
 
     async fn post(&self, batch: &[Span]) -> Result<(), ExportError> {
-        let label = self.label.borrow().to_string();
-        let body = document(self.service, &label, batch).to_string();
-        let request = self.http.post(&self.address);
-        let request = request.header(CONTENT_TYPE, "application/json").body(body);
+        let label = self.instance_label.borrow().to_string();
+        let body = export_request(self.service, &label, batch).to_string();
+        let request = self
+            .http
+            .post(&self.traces_url)
+            .header(CONTENT_TYPE, "application/json")
+            .body(body);
+
         match request.send().await?.status() {
             status if status.is_success() => Ok(()),
             status => Err(ExportError::Status(status)),
@@ -130,33 +142,40 @@ fn attribute(key: &str, value: &str) -> Value {
     json!({ "key": key, "value": { "stringValue": value } })
 }
 
-/// Returns the request with these spans.
-fn document(service: &str, label: &str, batch: &[Span]) -> Value {
+/// Returns the body of the request that exports a batch.
+fn export_request(service: &str, label: &str, batch: &[Span]) -> Value {
     let resource = [
         attribute("service.name", service),
         attribute("service.version", env!("CARGO_PKG_VERSION")),
         attribute("service.instance.id", label),
     ];
-    let spans: Vec<Value> = batch.iter().map(span).collect();
+    let spans: Vec<Value> = batch.iter().map(encode_span).collect();
+
     json!({ "resourceSpans": [{
         "resource": { "attributes": resource },
         "scopeSpans": [{ "scope": { "name": "axolotl" }, "spans": spans }],
     }] })
 }
 
-/// Returns an id that differs from all others with all but certainty: the standard library seeds its hashers at random.
-fn span_id() -> String {
+/// Returns an id that is almost certainly unique, because the standard library seeds its hashers at
+/// random.
+fn random_span_id() -> String {
     format!("{:016x}", RandomState::new().build_hasher().finish())
 }
 
-/// Ids are hexadecimal in OTLP's JSON, and 64-bit numbers are texts.
-fn span(span: &Span) -> Value {
-    /// `SPAN_KIND_INTERNAL` and `SPAN_KIND_SERVER`.
-    const KINDS: [u8; 2] = [1, 2];
-    let (trace, first) = (
-        hex::encode(&span.trace[..16]),
-        hex::encode(&span.trace[16..24]),
-    );
+/// Encodes a span in OTLP's JSON, where ids are hexadecimal and 64-bit numbers are strings.
+fn encode_span(span: &Span) -> Value {
+    const SPAN_KIND_INTERNAL: u8 = 1;
+    const SPAN_KIND_SERVER: u8 = 2;
+
+    let trace_id = hex::encode(&span.trace[..16]);
+    let root_span_id = hex::encode(&span.trace[16..24]);
+    let kind = if span.stage == Stage::Rpc {
+        SPAN_KIND_SERVER
+    } else {
+        SPAN_KIND_INTERNAL
+    };
+
     let mut attributes: Vec<Value> = span
         .attributes
         .iter()
@@ -166,24 +185,25 @@ fn span(span: &Span) -> Value {
         let hash = format!("0x{}", hex::encode(span.trace));
         attributes.push(attribute("axolotl.transaction", &hash));
     }
+
     let mut document = json!({
-        "traceId": trace,
+        "traceId": trace_id,
         "name": span.stage.name(),
-        "kind": KINDS[usize::from(span.stage == Stage::Rpc)],
-        "startTimeUnixNano": nanos(span.start),
-        "endTimeUnixNano": nanos(span.end),
+        "kind": kind,
+        "startTimeUnixNano": unix_nanos(span.start),
+        "endTimeUnixNano": unix_nanos(span.end),
         "attributes": attributes,
     });
     if span.stage.is_first() {
-        document["spanId"] = first.into();
+        document["spanId"] = root_span_id.into();
     } else {
-        document["spanId"] = span_id().into();
-        document["parentSpanId"] = first.into();
+        document["spanId"] = random_span_id().into();
+        document["parentSpanId"] = root_span_id.into();
     }
     document
 }
 
-fn nanos(time: SystemTime) -> String {
+fn unix_nanos(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_nanos().to_string()
 }

@@ -1,5 +1,5 @@
-//! Keeps the credentials in a node's URL out of messages. Hosted nodes have their key in the path or the query, and a proxy's
-//! error page may repeat the request.
+//! Keeps the credentials in a node's URL out of messages. Hosted nodes have their API key in the
+//! path or the query, and a proxy's error page may repeat the request.
 
 use std::{cmp::Reverse, fmt};
 
@@ -10,14 +10,17 @@ use crate::{
     http_url,
 };
 
-/// A shorter part of a URL, such as `v1` or `rpc`, is no key, and occurs in ordinary text.
+/// The shortest part of a URL that is treated as a secret. A shorter part, such as `v1` or `rpc`,
+/// is not a key, and also occurs in ordinary text.
 const MIN_SECRET_BYTES: usize = 6;
-/// Longest quote, characters: a sentence, or the title of a page.
+/// The longest quote from a response body: enough for a sentence, or the title of a page.
 const MAX_QUOTE_CHARS: usize = 200;
-/// Bytes of a body that are searched, so that a secret which begins within the quote is found whole.
+/// How much of a body is searched for secrets. It is far more than is quoted, so that a secret
+/// which starts within the quote is found whole.
 const SEARCHED_BYTES: usize = 16 << 10;
 
-/// An HTTP URL from a setting, which may have credentials. `Display` and `Debug` print it as [`shown`] does.
+/// An HTTP URL from a setting, which may have credentials. `Display` and `Debug` print it as
+/// [`shown`] does.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateUrl {
     text: String,
@@ -38,7 +41,7 @@ impl PrivateUrl {
         &self.text
     }
 
-    /// Returns its parts, with the secrets.
+    /// Returns the parsed URL, with its secrets.
     pub fn reveal_parts(&self) -> &Url {
         &self.parsed
     }
@@ -56,14 +59,14 @@ impl fmt::Debug for PrivateUrl {
     }
 }
 
-/// Returns a URL for output, with `…` in place of its path and query, and without a password. It need not be valid.
+/// Returns a URL for output, with `…` in place of its path and query, and without a password. The
+/// URL need not be valid.
 pub fn shown(url: &str) -> String {
     let url = basic_auth::redacted(url);
-    let host = url.find("://").map_or(0, |scheme| scheme + "://".len());
-    match url[host..]
-        .find(['/', '?', '#'])
-        .map(|end| url.split_at(host + end))
-    {
+    let host_start = url.find("://").map_or(0, |index| index + "://".len());
+    let host_len = url[host_start..].find(['/', '?', '#']);
+
+    match host_len.map(|len| url.split_at(host_start + len)) {
         Some((origin, "/")) => origin.to_owned(),
         Some((origin, _)) => format!("{origin}/…"),
         None => url,
@@ -81,39 +84,47 @@ impl fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// Finds them.
+    /// Collects the possible secrets of a URL: path segments, query values, user name, password,
+    /// and the Basic credentials made from the last two. Each is kept raw and percent-decoded.
     pub fn of(url: &Url) -> Self {
         let (_, header) = basic_auth::split(url.as_str());
-        let basic = header
+        let basic_credentials = header
             .as_ref()
             .and_then(|header| header.to_str().ok()?.strip_prefix("Basic "));
-        let pairs = url.query().unwrap_or_default().split('&');
+        let query_values = url
+            .query()
+            .unwrap_or_default()
+            .split('&')
+            .map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
+
         let mut secrets: Vec<String> = url
             .path()
             .split('/')
-            .chain(pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value)))
+            .chain(query_values)
             .chain([url.username()])
             .chain(url.password())
-            .chain(basic)
+            .chain(basic_credentials)
             .flat_map(|part| {
                 let decoded = String::from_utf8_lossy(&percent_decoded(part)).into_owned();
                 [part.to_owned(), decoded]
             })
             .filter(|part| part.len() >= MIN_SECRET_BYTES)
             .collect();
+
+        // Put the longest first, so that a secret which contains another is hidden whole.
         secrets.sort_by_key(|secret| Reverse(secret.len()));
         Self(secrets)
     }
 
-    /// Adds a secret that travels beside the URL, such as a token.
+    /// Adds a secret that is sent separately from the URL, such as a token.
     #[must_use]
     pub fn with(mut self, secret: &str) -> Self {
-        let place = self.0.partition_point(|other| other.len() > secret.len());
-        self.0.insert(place, secret.to_owned());
+        let index = self.0.partition_point(|other| other.len() > secret.len());
+        self.0.insert(index, secret.to_owned());
         self
     }
 
-    /// Adds those of another URL.
+    /// Adds the secrets of another URL.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         other.0.iter().fold(self, |all, secret| all.with(secret))
@@ -128,10 +139,10 @@ impl Secrets {
 
     /// Returns the beginning of a body on one line, without secrets or control characters.
     pub fn quote(&self, body: &[u8]) -> String {
-        let text = self.hide(&String::from_utf8_lossy(
-            &body[..body.len().min(SEARCHED_BYTES)],
-        ));
-        let shown = |c: char| match c {
+        let searched_bytes = &body[..body.len().min(SEARCHED_BYTES)];
+        let text = self.hide(&String::from_utf8_lossy(searched_bytes));
+
+        let printable = |c: char| match c {
             c if c.is_whitespace() => ' ',
             c if c.is_ascii_graphic() || c.is_alphanumeric() || c == '…' => c,
             _ => char::REPLACEMENT_CHARACTER,
@@ -139,7 +150,7 @@ impl Secrets {
         text.trim()
             .chars()
             .take(MAX_QUOTE_CHARS)
-            .map(shown)
+            .map(printable)
             .collect()
     }
 }

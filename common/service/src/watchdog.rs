@@ -3,7 +3,7 @@
 use sd_notify::NotifyState;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Checks per watchdog timeout: a slow check may take three quarters of it.
+/// Checks per watchdog timeout. A slow check may therefore take three quarters of the timeout.
 const CHECKS_PER_TIMEOUT: u32 = 4;
 
 /// Notifies systemd until it is dropped.
@@ -14,11 +14,11 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Runs `check` periodically on the current runtime, and notifies systemd each time it returns. Does nothing in a
-    /// process without a watchdog.
+    /// Runs `check` periodically on the current runtime, and notifies systemd each time `check`
+    /// returns. Does nothing in a process without a watchdog.
     ///
-    /// `check` should pass through the locks and threads that the process needs for its work. It must not depend on
-    /// other processes, which a restart would not bring back.
+    /// `check` should pass through the locks and threads that the process needs for its work. It
+    /// must not depend on other processes, because restarting this process would not repair them.
     ///
     /// # Panics
     /// Outside a runtime.

@@ -22,7 +22,7 @@ async fn set(path: &Path, filter: &'static str) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn the_filter_changes_while_the_process_runs() {
+async fn the_log_filter_changes_while_the_process_runs() {
     let directory = tempfile::tempdir().unwrap();
     // What a killed process left.
     let left = directory.path().join("control.sock");

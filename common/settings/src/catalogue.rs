@@ -51,7 +51,7 @@ impl fmt::Display for Role {
 }
 
 /// Variables that only the Compose file reads.
-const OF_COMPOSE: [&str; 9] = [
+const COMPOSE_ONLY_VARIABLES: [&str; 9] = [
     "AXOLOTL_PREFIX",
     "COMPOSE_PROJECT_NAME",
     "DOCKER_GID",
@@ -73,7 +73,7 @@ pub fn variable_of(argument: &Arg) -> Option<&str> {
     argument.get_env()?.to_str()
 }
 
-/// Whether an argument is a path.
+/// Returns whether an argument is a path.
 pub fn is_path(argument: &Arg) -> bool {
     argument.get_value_parser().type_id() == TypeId::of::<PathBuf>()
 }
@@ -85,24 +85,25 @@ pub struct Catalogue(Arc<BTreeMap<String, Vec<(Role, Arg)>>>);
 impl Catalogue {
     /// Collects the arguments of each role's command that have a variable.
     pub fn new(commands: &[(Role, &Command)]) -> Self {
-        let of_compose = |name: &'static str| {
+        let compose_entry = |name: &'static str| {
             (
                 name.to_owned(),
                 vec![(Role::Launcher, Arg::new(name).add(Unused::WITHOUT_DOCKER))],
             )
         };
-        let mut all = BTreeMap::from(OF_COMPOSE.map(of_compose));
+        let mut by_name = BTreeMap::from(COMPOSE_ONLY_VARIABLES.map(compose_entry));
+
         for (role, command) in commands {
             for argument in command.get_arguments() {
                 if let Some(name) = variable_of(argument) {
-                    let declarations = all
+                    let declarations = by_name
                         .entry(name.to_owned())
                         .or_insert_with(|| Vec::with_capacity(1));
                     declarations.push((*role, argument.clone()));
                 }
             }
         }
-        Self(Arc::new(all))
+        Self(Arc::new(by_name))
     }
 
     fn declarations(&self, name: &str) -> &[(Role, Arg)] {
@@ -111,8 +112,10 @@ impl Catalogue {
 
     /// Returns a role's declaration of a setting.
     pub fn get(&self, role: Role, name: &str) -> Option<&Arg> {
-        let own = self.declarations(name).iter().find(|(of, _)| *of == role);
-        own.map(|(_, argument)| argument)
+        self.declarations(name)
+            .iter()
+            .find(|(declaring_role, _)| *declaring_role == role)
+            .map(|(_, argument)| argument)
     }
 
     /// Returns the settings of a role with their defaults, by name.
@@ -123,7 +126,7 @@ impl Catalogue {
         })
     }
 
-    /// Whether a role has this setting.
+    /// Returns whether a role has this setting.
     pub fn has(&self, role: Role, name: &str) -> bool {
         self.get(role, name).is_some()
     }
@@ -143,38 +146,49 @@ impl Catalogue {
             .find_map(|(_, argument)| argument.get::<M>().copied())
     }
 
-    /// Whether a setting has a mark.
+    /// Returns whether a setting has a mark.
     pub fn is<M: ArgExt + Copy>(&self, name: &str) -> bool {
         self.mark::<M>(name).is_some()
     }
 
-    /// Whether a setting's value is a path.
+    /// Returns whether a setting's value is a path.
     pub fn is_path(&self, name: &str) -> bool {
         self.declarations(name)
             .iter()
             .any(|(_, argument)| is_path(argument))
     }
 
-    /// Returns a value as it may be shown. Credentials in a URL are secrets too, but a user name for SSH is not.
+    /// Returns a value for display, or a placeholder if it is a secret. Credentials in a URL are
+    /// secrets too, but a user name for SSH is not.
     pub fn shown(&self, name: &str, value: &str) -> String {
         let has_credentials =
             |url: &str| url.contains('@') && !url.contains("ssh://") && !url.contains("@sha256:");
-        if self.is::<Secret>(name) || (!self.is_path(name) && list(value).any(has_credentials)) {
+        let is_secret =
+            self.is::<Secret>(name) || (!self.is_path(name) && list(value).any(has_credentials));
+
+        if is_secret {
             return "(hidden)".to_owned();
         }
         value.to_owned()
     }
 
-    /// Returns the setting whose name is most like this one, if its similarity (0 to 1) is at least `least`.
-    pub fn nearest(&self, name: &str, least: f64) -> Option<&str> {
-        // The distance is at least the difference in length, and takes quadratic time to compute.
-        let is_near = |known: &&str| {
+    /// Returns the setting whose name is most like `name`, if the similarity (0 to 1) is at least
+    /// `min_similarity`.
+    pub fn nearest(&self, name: &str, min_similarity: f64) -> Option<&str> {
+        // The edit distance takes quadratic time to compute. It is at least the difference in
+        // length, so first rule out the names that are much longer or shorter.
+        let has_similar_length = |known: &&str| {
             known.len().abs_diff(name.len()) as f64
-                <= (1.0 - least) * known.len().max(name.len()) as f64
+                <= (1.0 - min_similarity) * known.len().max(name.len()) as f64
         };
-        let names = self.0.keys().map(String::as_str).filter(is_near);
-        let rated = names.map(|known| (strsim::normalized_damerau_levenshtein(name, known), known));
-        let (similarity, nearest) = rated.max_by(|a, b| a.0.total_cmp(&b.0))?;
-        (similarity >= least).then_some(nearest)
+
+        let (similarity, nearest) = self
+            .0
+            .keys()
+            .map(String::as_str)
+            .filter(has_similar_length)
+            .map(|known| (strsim::normalized_damerau_levenshtein(name, known), known))
+            .max_by(|a, b| a.0.total_cmp(&b.0))?;
+        (similarity >= min_similarity).then_some(nearest)
     }
 }

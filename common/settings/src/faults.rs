@@ -8,10 +8,11 @@ use std::{collections::BTreeSet, fmt::Display, path::Path, str::FromStr};
 pub struct Faults {
     /// The messages.
     pub lines: Vec<String>,
-    /// Settings whose values were refused. Their defaults stand in, so that the remaining checks can run.
-    refused: BTreeSet<String>,
-    /// Number of faults that may pass by themselves.
-    transient: usize,
+    /// Settings whose values were refused. Their defaults are used instead, so that the remaining
+    /// checks can run.
+    refused_settings: BTreeSet<String>,
+    /// The number of faults that may go away without a change of the settings.
+    transient_count: usize,
 }
 
 impl Faults {
@@ -22,10 +23,10 @@ impl Faults {
         faults
     }
 
-    /// Runs checks.
+    /// Runs `checks`, and returns their result if they added no fault.
     ///
     /// # Errors
-    /// The faults that they added.
+    /// The faults that the checks added.
     pub fn collect<T>(checks: impl FnOnce(&mut Self) -> Option<T>) -> Result<T, Self> {
         let mut faults = Self::default();
         checks(&mut faults)
@@ -38,15 +39,19 @@ impl Faults {
         self.lines.push(fault.to_string());
     }
 
-    /// Adds the fault of a value.
+    /// Adds a fault for a setting's invalid value, and marks the setting as refused.
     pub fn invalid(&mut self, name: &str, value: impl Display, why: impl Display) {
         self.add(format!("{name}={value}: {why}"));
-        self.refused.insert(name.to_owned());
+        self.refused_settings.insert(name.to_owned());
     }
 
-    /// Adds a fault of several settings together, unless one of them was refused by itself.
+    /// Adds a fault for settings that contradict each other. Does nothing if one of their values
+    /// was already refused, because the check then saw the default instead.
     pub fn conflict(&mut self, names: &[&str], fault: impl Display) {
-        if names.iter().all(|name| !self.refused.contains(*name)) {
+        if names
+            .iter()
+            .all(|name| !self.refused_settings.contains(*name))
+        {
             self.add(fault);
         }
     }
@@ -54,10 +59,11 @@ impl Faults {
     /// Adds a fault for each pair of settings that name the same port.
     pub fn distinct_ports(&mut self, ports: &[(&str, u16)]) {
         for (index, (name, port)) in ports.iter().enumerate() {
-            for (other, _) in ports[..index]
+            // Port 0 never conflicts: the system chooses a free port.
+            let earlier_uses = ports[..index]
                 .iter()
-                .filter(|(_, taken)| taken == port && *port != 0)
-            {
+                .filter(|(_, taken)| taken == port && *port != 0);
+            for (other, _) in earlier_uses {
                 self.conflict(
                     &[other, name],
                     format!("{other} and {name} must differ; both are {port}"),
@@ -73,19 +79,20 @@ impl Faults {
             .ok()
     }
 
-    /// As [`Self::check`], for files that another service may still write.
+    /// Works like [`Self::check`], but counts an error as transient. Use it for files that another
+    /// service may not have written yet.
     pub fn check_transient<T>(
         &mut self,
         names: &str,
         result: Result<T, impl Display>,
     ) -> Option<T> {
-        self.transient += usize::from(result.is_err());
+        self.transient_count += usize::from(result.is_err());
         self.check(names, result)
     }
 
-    /// Whether a later start may succeed with the same settings.
+    /// Returns whether a later start may succeed with the same settings.
     pub fn is_transient(&self) -> bool {
-        self.transient == self.lines.len()
+        self.transient_count == self.lines.len()
     }
 
     /// Loads the file that a setting names, if it names one.
@@ -101,7 +108,7 @@ impl Faults {
             .ok()
     }
 
-    /// Parses the content of such a file.
+    /// Reads and parses the file that a setting names, if it names one.
     pub fn content<T: FromStr<Err: Display>>(
         &mut self,
         name: &str,

@@ -9,10 +9,10 @@ use toml::de::{DeTable, DeValue};
 
 use crate::catalogue::Role;
 
-/// Largest file, bytes: a hundred times what all settings take.
+/// The maximum size of a settings file: a hundred times what all settings take.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Why a file holds no settings.
+/// A settings file that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {fault}", path.display())]
 pub struct FileError {
@@ -25,10 +25,10 @@ pub struct FileError {
 /// What is wrong with a file. No fault quotes a value, which may be a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum FileFault {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It is not TOML.
+    /// The file is not valid TOML, or has a value of an unsupported type.
     #[error("line {line}: {detail}")]
     Toml {
         /// Line number.
@@ -39,10 +39,10 @@ pub enum FileFault {
     /// A table is not that of a role.
     #[error("unknown table [{name}]; the tables are [registry], [gateway] and [node]")]
     Table {
-        /// Its name.
+        /// The table's name.
         name: String,
     },
-    /// Two spellings of a key.
+    /// Two keys in one table are different spellings of the same setting.
     #[error("{name} is set twice; keep one")]
     Twice {
         /// The setting.
@@ -59,37 +59,39 @@ pub enum FileFault {
 /// A setting in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The role in whose table it stands; `None` at the top level, where it applies to every role that has it.
+    /// The role whose table contains the entry. `None` at the top level, where the entry applies to
+    /// every role that has the setting.
     pub table: Option<Role>,
-    /// Name of its variable.
+    /// The name of the setting's variable.
     pub name: String,
-    /// Its value, as a variable would hold it.
+    /// The value, as a variable would hold it.
     pub value: String,
-    /// Its line, if it is an empty value in a TOML file.
-    pub(crate) empty_at: Option<usize>,
+    /// The entry's line number, if the value is empty and the file is TOML.
+    pub(crate) empty_value_line: Option<usize>,
 }
 
 /// The settings of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsFile {
-    /// Where it was read.
+    /// The file's path, or that of the original if a copy was read.
     pub path: PathBuf,
-    /// Its text.
+    /// The file's content.
     pub text: String,
-    /// Its settings.
+    /// The settings in the file.
     pub entries: Vec<Entry>,
 }
 
 impl SettingsFile {
-    /// Reads a file: TOML or an env file, by the ending `.toml` or `.env`, and else by its text.
+    /// Reads a TOML or env file. The ending `.toml` or `.env` determines the format. With any other
+    /// name, the format is guessed from the content.
     ///
     /// # Errors
-    /// When it cannot be read or parsed.
+    /// When the file cannot be read or parsed.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         Self::read_as(path, path)
     }
 
-    /// As [`Self::read`], from a copy of the file at `origin`.
+    /// Reads the file at `copy` as if it were at `origin`. See [`Self::read`].
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -110,8 +112,9 @@ impl SettingsFile {
     pub(crate) fn parse(path: PathBuf, text: String) -> Result<Self, FileFault> {
         let is_toml = path
             .extension()
-            .is_some_and(|end| end.eq_ignore_ascii_case("toml"));
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
         let is_env = path.as_os_str().as_encoded_bytes().ends_with(b".env");
+
         let entries = if is_toml || (!is_env && looks_like_toml(&text)) {
             toml_entries(&text)?
         } else {
@@ -124,7 +127,8 @@ impl SettingsFile {
         })
     }
 
-    /// Returns the value of a setting in a table, or at the top level. The last one counts, and an empty one is none.
+    /// Returns the value of a setting in a table, or at the top level. The last entry wins, and an
+    /// empty value counts as unset.
     pub(crate) fn get(&self, table: Option<Role>, name: &str) -> Option<&str> {
         let entry = self
             .entries
@@ -134,36 +138,45 @@ impl SettingsFile {
     }
 }
 
-/// Whether a text has a table, a line such as `key = …`, or only lower-case keys. Variables are in upper case.
+/// Returns whether a text has a table header, a line such as `key = …`, or only lower-case keys.
+/// The variables of an env file are in upper case.
 fn looks_like_toml(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim_start);
-    let is_key = |line: &str| {
+    let is_toml_assignment = |line: &str| {
         line.starts_with(char::is_lowercase) && line.contains(" =") && !line.starts_with("export ")
     };
-    let has_only_keys = || {
+    let has_only_lower_case_keys = || {
         DeTable::parse(text).is_ok_and(|top| {
             top.get_ref()
                 .keys()
                 .all(|key| key.get_ref().starts_with(char::is_lowercase))
         })
     };
-    lines.any(|line| line.starts_with('[') || is_key(line)) || has_only_keys()
+
+    let has_toml_line = text
+        .lines()
+        .map(str::trim_start)
+        .any(|line| line.starts_with('[') || is_toml_assignment(line));
+    has_toml_line || has_only_lower_case_keys()
 }
 
 fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
-    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-    let line_of = |at: usize| line_ends.partition_point(|end| *end < at) + 1;
-    let fault = |at: usize, detail: &str| FileFault::Toml {
-        line: line_of(at),
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    let line_of = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
+    let fault = |offset: usize, detail: &str| FileFault::Toml {
+        line: line_of(offset),
         detail: detail.to_owned(),
     };
+
     let top = DeTable::parse(text)
         .map_err(|error| fault(error.span().map_or(0, |span| span.start), error.message()))?;
+
     let mut entries: Vec<Entry> = Vec::new();
     let mut tables = vec![(None, top.get_ref())];
     while let Some((table, fields)) = tables.pop() {
         for (key, value) in fields {
             let key = key.get_ref().as_ref();
+
+            // A table at the top level holds the settings of one role.
             if let (None, DeValue::Table(inner)) = (table, value.get_ref()) {
                 let role = Role::SERVICES
                     .into_iter()
@@ -172,33 +185,36 @@ fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
                 tables.push((Some(role.ok_or(FileFault::Table { name })?), inner));
                 continue;
             }
+
             let name = key.to_uppercase().replace('-', "_");
-            if entries
+            let is_duplicate = entries
                 .iter()
-                .any(|entry| entry.table == table && entry.name == name)
-            {
+                .any(|entry| entry.table == table && entry.name == name);
+            if is_duplicate {
                 return Err(FileFault::Twice { name });
             }
-            let at = value.span().start;
-            let expected = || {
+
+            let offset = value.span().start;
+            let unsupported_type = || {
                 fault(
-                    at,
+                    offset,
                     "expected a string, a number, true, false or a list of these",
                 )
             };
-            let value = text_of(value.get_ref()).ok_or_else(expected)?;
-            let empty_at = value.is_empty().then(|| line_of(at));
+            let value = text_of(value.get_ref()).ok_or_else(unsupported_type)?;
+            let empty_value_line = value.is_empty().then(|| line_of(offset));
             entries.push(Entry {
                 table,
                 name,
                 value,
-                empty_at,
+                empty_value_line,
             });
         }
     }
     Ok(entries)
 }
 
+/// Returns a TOML value as a variable would hold it, or `None` if its type is not supported.
 fn text_of(value: &DeValue<'_>) -> Option<String> {
     Some(match value {
         DeValue::String(text) => text.to_string(),
@@ -206,7 +222,7 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
             .ok()?
             .to_string(),
         DeValue::Float(number) => number.as_str().to_owned(),
-        DeValue::Boolean(truth) => truth.to_string(),
+        DeValue::Boolean(boolean) => boolean.to_string(),
         DeValue::Array(items) => {
             let items: Option<Vec<String>> =
                 items.iter().map(|item| text_of(item.get_ref())).collect();
@@ -222,13 +238,14 @@ fn env_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
         if content.is_empty() || content.starts_with(['#', ';']) {
             continue;
         }
+
         let content = content.strip_prefix("export ").unwrap_or(content);
         let (name, value) = content.split_once('=').ok_or(FileFault::Line { line })?;
         entries.push(Entry {
             table: None,
             name: name.trim().to_owned(),
             value: env_value(value).to_owned(),
-            empty_at: None,
+            empty_value_line: None,
         });
     }
     Ok(entries)
@@ -240,11 +257,11 @@ fn env_value(text: &str) -> &str {
         let (inside, rest) = text.trim_start().strip_prefix(quote)?.split_once(quote)?;
         (rest.is_empty() || rest.trim_start().starts_with('#')).then_some(inside)
     });
-    let comment = [" #", "\t#"]
+    let comment_start = [" #", "\t#"]
         .into_iter()
         .filter_map(|mark| text.find(mark))
         .min();
-    quoted.unwrap_or_else(|| text[..comment.unwrap_or(text.len())].trim())
+    quoted.unwrap_or_else(|| text[..comment_start.unwrap_or(text.len())].trim())
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ use crate::sources::Values;
 const OTHERS_READ: u32 = 0o004;
 const OTHERS_WRITE: u32 = 0o002;
 
-/// The endings of the settings that name such a file. A new setting is covered by its name.
+/// The suffixes of the settings that name a file with credentials. A new setting with one of these
+/// suffixes is checked automatically.
 const CREDENTIAL_SUFFIXES: [&str; 5] = [
     "_CREDENTIALS_FILE",
     "_KEY_FILE",
@@ -19,12 +20,12 @@ const CREDENTIAL_SUFFIXES: [&str; 5] = [
     "_SECRET_FILE",
     "_TOKEN_FILE",
 ];
-/// Anybody may read such a file, but a user who can write it decides who is admitted.
+/// Anybody may read a public key file, but a user who can write it decides who is admitted.
 const PUBLIC_KEY_SUFFIX: &str = "_PUBLIC_KEY_FILE";
 /// Where Docker and systemd mount secrets.
 const PLATFORM_DIRECTORIES: [&str; 2] = ["/run/secrets", "/run/credentials"];
 
-/// A file with credentials whose mode is too generous.
+/// A file with credentials whose mode is too permissive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExposedFile {
     setting: String,
@@ -34,7 +35,8 @@ pub struct ExposedFile {
 }
 
 impl ExposedFile {
-    /// Checks the file that a setting names. Pipes, devices and missing files are left to their readers.
+    /// Checks the file that a setting names. Skips pipes, devices and missing files, which are left
+    /// to the code that reads them.
     pub fn find(setting: &str, path: &Path) -> Option<Self> {
         let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let mode = metadata.permissions().mode();
@@ -65,7 +67,7 @@ impl ExposedFile {
     }
 }
 
-/// Returns whether a container or service manager has put a file there, for this process alone.
+/// Returns whether a container or service manager has mounted the file for this process alone.
 fn is_mounted_by_platform(path: &Path) -> bool {
     // The kubelet links each file of a Secret through `..data`.
     let is_in_secret_volume = fs::read_link(path).is_ok_and(|target| target.starts_with("..data"));
@@ -77,7 +79,8 @@ fn is_mounted_by_platform(path: &Path) -> bool {
 
 impl fmt::Display for ExposedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (setting, path) = (&self.setting, self.path.display());
+        let setting = &self.setting;
+        let path = self.path.display();
         if self.is_writable {
             write!(
                 f,

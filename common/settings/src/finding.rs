@@ -12,29 +12,29 @@ pub enum Problem {
         /// The setting that was probably meant.
         nearest: Option<String>,
     },
-    /// It was given to a role that does not have it.
+    /// The setting was given to a role that does not have it.
     OtherRole {
         /// The roles that have it.
         roles: Vec<Role>,
     },
-    /// The launcher cannot apply it.
+    /// The launcher cannot apply the setting.
     NoEffect {
         /// The reason, and what to do instead.
         why: &'static str,
     },
-    /// It protects one role, and leaves another open.
+    /// The setting protects one role, and leaves another open.
     Partial {
         /// What stays open, and how to close it.
         why: &'static str,
     },
-    /// An entry of its list, or of its file, has no effect.
+    /// An entry in the setting's list, or in the file that it names, has no effect.
     Entry {
-        /// Which one, and why.
+        /// Which entry, and why.
         why: String,
     },
-    /// Its path is not expanded.
+    /// The setting's path is not expanded.
     Path(PathProblem),
-    /// It protects something, and is empty in a TOML file.
+    /// A security setting is empty in a TOML file.
     Empty {
         /// Line number.
         line: usize,
@@ -51,11 +51,11 @@ pub enum Problem {
 pub struct Finding {
     /// Name of the setting, as a variable.
     pub name: String,
-    /// Where it was given.
+    /// Where the setting was given.
     pub source: Source,
-    /// What is the matter with it.
+    /// What is wrong with the setting.
     pub problem: Problem,
-    /// Whether nothing may start.
+    /// Whether the problem prevents a start.
     pub is_fatal: bool,
 }
 
@@ -77,6 +77,7 @@ impl fmt::Display for Finding {
             Source::Variable | Source::Flag => write!(f, "{name} ")?,
             source => write!(f, "{name} (from {source}) ")?,
         }
+
         match &self.problem {
             Problem::Unknown {
                 nearest: Some(nearest),

@@ -1,7 +1,8 @@
 //! The settings layer: what a user configures is what runs, whatever launches it (decision 36).
 //!
-//! A setting is a typed field of its role's arguments. The field has its name, flag, default and parser, and [`marks`] for the
-//! rest. Everything here is derived from those declarations.
+//! A setting is a typed field of its role's arguments. The field declares the setting's name, flag,
+//! default and parser, and [`marks`] declare its other properties. Everything here is derived from
+//! those declarations.
 //!
 //! ```text
 //! flags, variables, files ──▶ Sources ──plan──▶ Values of a role ──read──▶ its typed configuration, or all Faults
@@ -14,7 +15,7 @@
 //! | [`mod@line`], [`mod@file`], [`node_env`] | the syntax of flags, of files and of `NODE_ENV` |
 //! | [`sources`], [`path`] | precedence; `~` and `$NAME` in paths |
 //! | [`plan`] | what each role of a chain gets |
-//! | [`saved`] | what a backup keeps of them |
+//! | [`saved`] | what a backup keeps of the settings |
 //! | [`service`], [`faults`] | validation, for a start and for `config check` |
 //! | [`file_modes`] | secret files that other users can read or write |
 //! | [`finding`] | settings that are unknown or cannot take effect |

@@ -1,6 +1,8 @@
 //! The command line as a source of settings.
 //!
-//! It is read twice: first as plain text, because it names the settings file and outranks it, then with the declared parsers.
+//! The command line is read twice. The first pass takes the values as plain text, because the
+//! command line names the settings file and takes precedence over that file. The second pass uses
+//! the declared parsers.
 
 use std::{
     collections::BTreeMap,
@@ -31,19 +33,20 @@ pub struct Line {
     pub commands: Vec<String>,
     /// The flags that are settings, by the names of their variables.
     pub flags: BTreeMap<String, OsString>,
-    /// Flags of a service that do not exist, one message each.
+    /// One message for each flag that the service does not have.
     pub unknown_flags: Vec<String>,
-    /// The other arguments that are paths.
-    paths: Vec<String>,
+    /// The values of the path arguments that are not settings.
+    path_arguments: Vec<String>,
     /// The settings that the command has.
-    settings: Vec<String>,
+    setting_names: Vec<String>,
 }
 
 impl Line {
-    /// Reads as much as possible of a client's command line; [`Self::resolve`] leaves its faults to clap.
+    /// Reads as much as possible of a client's command line, and ignores its errors. clap reports
+    /// them later, when it parses with the command that [`Self::resolve`] returns.
     ///
     /// # Errors
-    /// When it asks for help or the version.
+    /// When the command line asks for help or the version.
     pub fn of_client(command: &Command, arguments: &[OsString]) -> Result<Self, clap::Error> {
         let matches = untyped(command.clone())
             .ignore_errors(true)
@@ -53,10 +56,11 @@ impl Line {
         Ok(line)
     }
 
-    /// Reads the flags of a service. Unknown ones are collected, to be reported together with invalid values.
+    /// Reads the flags of a service. Unknown flags are collected, to be reported together with
+    /// invalid values.
     ///
     /// # Errors
-    /// When it asks for help, or has another fault.
+    /// When the command line asks for help, or has a fault other than an unknown flag.
     pub fn of_service(
         command: &Command,
         mut arguments: Vec<OsString>,
@@ -68,35 +72,41 @@ impl Line {
                     line.record(command, &matches);
                     return Ok(line);
                 }
-                Err(error) => line
-                    .unknown_flags
-                    .push(remove_unknown(&mut arguments, &error).ok_or(error)?),
+                // clap stops at the first unknown flag, so remove that flag and parse again.
+                Err(error) => {
+                    let message = remove_unknown(&mut arguments, &error).ok_or(error)?;
+                    line.unknown_flags.push(message);
+                }
             }
         }
     }
 
+    /// Records the settings, flags and paths of a command and of its chosen subcommands.
     fn record(&mut self, command: &Command, matches: &ArgMatches) {
-        for argument in command
+        let arguments_with_values = command
             .get_arguments()
-            .filter(|argument| argument.get_action().takes_values())
-        {
-            let (id, variable) = (argument.get_id().as_str(), variable_of(argument));
-            self.settings.extend(variable.map(str::to_owned));
+            .filter(|argument| argument.get_action().takes_values());
+        for argument in arguments_with_values {
+            let id = argument.get_id().as_str();
+            let variable = variable_of(argument);
+            self.setting_names.extend(variable.map(str::to_owned));
             if matches.value_source(id) != Some(ValueSource::CommandLine) {
                 continue;
             }
+
             let values: Vec<&OsStr> = matches.get_raw(id).into_iter().flatten().collect();
             if let Some(name) = variable {
                 self.flags
                     .insert(name.to_owned(), values.join(",".as_ref()));
             } else if is_path(argument) {
-                self.paths.extend(
+                self.path_arguments.extend(
                     values
                         .iter()
                         .filter_map(|path| Some(path.to_str()?.to_owned())),
                 );
             }
         }
+
         if let Some((name, matches)) = matches.subcommand()
             && let Some(inner) = command.find_subcommand(name)
         {
@@ -105,23 +115,21 @@ impl Line {
         }
     }
 
-    /// Returns the command's paths that are not expanded.
+    /// Returns a finding for each of the command's paths that is not expanded.
     pub fn findings(&self, sources: &Sources, role: Role) -> Vec<Finding> {
-        let of_flags = self.paths.iter().filter_map(|path| {
-            Some(Finding::of_path(
-                path,
-                Source::Flag,
-                sources.expand(path).1?,
-            ))
+        let flag_findings = self.path_arguments.iter().filter_map(|path| {
+            let (_, problem) = sources.expand(path);
+            Some(Finding::of_path(path, Source::Flag, problem?))
         });
-        let of_settings = self
-            .settings
+        let setting_findings = self
+            .setting_names
             .iter()
             .filter_map(|name| sources.get(role, name)?.finding(name));
-        of_flags.chain(of_settings).collect()
+        flag_findings.chain(setting_findings).collect()
     }
 
-    /// Returns a client's command with the effective settings in place of its variables, and adds the faults of those.
+    /// Returns a client's command with the effective settings in place of its variables. Adds a
+    /// fault for each invalid setting.
     pub fn resolve(
         &self,
         command: Command,
@@ -129,10 +137,10 @@ impl Line {
         role: Role,
         faults: &mut Faults,
     ) -> Command {
-        along(command, &self.commands, &mut |argument| {
+        map_args_along(command, &self.commands, &mut |argument| {
             let argument = with_setting(argument, sources, role, faults);
             if is_path(&argument) {
-                return expanding(argument, sources.clone());
+                return with_path_expansion(argument, sources.clone());
             }
             let takes_values = argument.get_action().takes_values();
             argument.ignore_case(takes_values)
@@ -154,28 +162,38 @@ fn untyped(command: Command) -> Command {
     command.mut_args(relax).mut_subcommands(untyped)
 }
 
-/// Changes the arguments of a command and of these nested subcommands.
-fn along(command: Command, names: &[String], change: &mut dyn FnMut(Arg) -> Arg) -> Command {
+/// Applies `change` to the arguments of a command and of the nested subcommands in `names`.
+fn map_args_along(
+    command: Command,
+    names: &[String],
+    change: &mut dyn FnMut(Arg) -> Arg,
+) -> Command {
     let command = command.mut_args(&mut *change);
     match names.split_first() {
-        Some((name, rest)) => command.mut_subcommand(name, |inner| along(inner, rest, change)),
+        Some((name, rest)) => {
+            command.mut_subcommand(name, |inner| map_args_along(inner, rest, change))
+        }
         None => command,
     }
 }
 
+/// Makes an argument use the effective value of its setting, whichever source that comes from.
 fn with_setting(argument: Arg, sources: &Sources, role: Role, faults: &mut Faults) -> Arg {
     let Some(name) = variable_of(&argument) else {
         return argument;
     };
     let variable = sources.raw_variable(name);
+
     match sources.get(role, name) {
         Some(value) if value.source == Source::Flag => argument,
         Some(value) => match valid_items(&argument, &value, sources, faults) {
-            // Unlike a default, a variable counts for clap's `requires`.
+            // If the variable already holds the value, let clap read it: unlike a default, a
+            // variable counts for clap's `requires`.
             items if items.iter().eq(variable) && variable.is_some() => argument,
             items => with_default(argument.env(None), items),
         },
-        // Where there is a default, an empty variable is a slip in a script, and must not select another chain or directory.
+        // An empty variable for an argument with a default is a mistake in a script. Let clap see
+        // the empty value, because the default could select another chain or directory.
         None if variable.is_some_and(|text| text.is_empty())
             && !argument.get_default_values().is_empty()
             && !sources.is_in_compose =>
@@ -186,7 +204,8 @@ fn with_setting(argument: Arg, sources: &Sources, role: Role, faults: &mut Fault
     }
 }
 
-fn expanding(argument: Arg, sources: Sources) -> Arg {
+/// Gives a path argument a parser that runs the declared one, and then expands `~` and `$NAME`.
+fn with_path_expansion(argument: Arg, sources: Sources) -> Arg {
     let declared = argument.clone();
     argument.value_parser(OsStringValueParser::new().try_map(move |path| {
         match (refusal(&declared, &path), path.to_str()) {
@@ -208,17 +227,19 @@ fn remove_unknown(arguments: &mut Vec<OsString>, error: &clap::Error) -> Option<
     else {
         return None;
     };
-    let place = arguments
+
+    let position = arguments
         .iter()
         .rposition(|argument| argument.to_string_lossy().split('=').next() == Some(flag))?;
-    let has_value = arguments.remove(place).to_string_lossy().contains('=');
-    if !has_value
+    let has_inline_value = arguments.remove(position).to_string_lossy().contains('=');
+    let has_separate_value = !has_inline_value
         && arguments
-            .get(place)
-            .is_some_and(|next| !next.to_string_lossy().starts_with('-'))
-    {
-        arguments.remove(place);
+            .get(position)
+            .is_some_and(|next| !next.to_string_lossy().starts_with('-'));
+    if has_separate_value {
+        arguments.remove(position);
     }
+
     Some(match error.get(ContextKind::SuggestedArg) {
         Some(similar) => format!("{flag}: there is no such flag; did you mean {similar}?"),
         None => format!("{flag}: there is no such flag"),

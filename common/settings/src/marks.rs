@@ -15,7 +15,7 @@ pub enum Input {
     Reloaded,
 }
 
-/// Protects something. A start is refused rather than made without it.
+/// The setting protects something. If it cannot take effect, the start is refused.
 #[derive(Clone, Copy, Debug)]
 pub struct Security;
 
@@ -23,7 +23,8 @@ pub struct Security;
 #[derive(Clone, Copy, Debug)]
 pub struct Secret;
 
-/// An empty flag is refused instead of counting as unset: it usually is a shell variable without a value.
+/// An empty flag is refused instead of counting as unset, because it usually comes from a shell
+/// variable without a value.
 #[derive(Clone, Copy, Debug)]
 pub struct NonEmpty;
 
@@ -36,16 +37,17 @@ pub struct Stdin;
 pub enum Managed {
     /// The registry chooses the value for each node.
     PerNode,
-    /// Only from `[node]` or `NODE_ENV`. Given to all roles, it is meant for another one, or describes one machine.
+    /// Nodes get the setting only from `[node]` or `NODE_ENV`. A value that is given to all roles
+    /// is meant for another role, or describes one machine.
     OnRequest,
 }
 
 /// Why a launcher cannot apply the setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Unused {
-    /// The reason of `axolotl up`.
+    /// Why `axolotl up` cannot apply the setting to local processes. `None` if it can.
     pub processes: Option<&'static str>,
-    /// The reason of the Compose file.
+    /// Why the Compose file cannot apply the setting. `None` if it can.
     pub compose: Option<&'static str>,
 }
 
@@ -61,20 +63,20 @@ impl Unused {
         Self::always("replicas run on several machines, with `axolotl registry serve` or Helm");
     /// A data directory.
     pub const DIRECTORY: Self = Self::always("the chain lives in AXOLOTL_HOME, or in volumes");
-    /// It connects the parts of a chain.
+    /// A setting that connects the parts of a chain.
     pub const WIRING: Self = Self::always("the chain uses its own");
-    /// It opens a port to other machines.
+    /// A setting that opens a port to other machines.
     pub const LISTENER: Self = Self::with_compose(
         "the Compose file publishes its ports on 127.0.0.1; change that in an override file",
     );
-    /// It needs more of the container than a variable.
+    /// A setting that needs a change to the container beyond a variable.
     pub const NEEDS_OVERRIDE: Self = Self::with_compose(
         "the Compose file does not pass it on; set it for the registry in an override file",
     );
     /// A setting of the Docker runtime that the Compose file decides.
     pub const ENGINE: Self = Self::WITHOUT_DOCKER.unless_overridden();
 
-    /// No launcher applies it.
+    /// Returns the mark of a setting that no launcher applies.
     pub const fn always(why: &'static str) -> Self {
         Self {
             processes: Some(why),
@@ -82,7 +84,7 @@ impl Unused {
         }
     }
 
-    /// Only the Compose file applies it.
+    /// Returns the mark of a setting that only the Compose file applies.
     pub const fn with_processes(why: &'static str) -> Self {
         Self {
             processes: Some(why),
@@ -97,7 +99,7 @@ impl Unused {
         }
     }
 
-    /// With Compose, it takes an override file.
+    /// Returns this mark, changed to say that the setting needs an override file with Compose.
     #[must_use]
     pub const fn unless_overridden(self) -> Self {
         Self {
@@ -107,11 +109,13 @@ impl Unused {
     }
 }
 
-/// Another program has a variable of this name, so it is no mistake if the variable has no effect here.
+/// Another program has a variable of this name, so it is no mistake if the variable has no effect
+/// here.
 #[derive(Clone, Copy, Debug)]
 pub struct Foreign;
 
-/// The Helm chart sets it: from the value with this path, or by itself if the path is empty.
+/// The Helm chart sets the setting from the chart value with this path. An empty path means that
+/// the chart chooses the value itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Chart(pub &'static str);
 

@@ -1,6 +1,7 @@
-//! The syntax of `NODE_ENV`: `KEY=VALUE` entries with commas between them. A value may hold commas too.
+//! The syntax of `NODE_ENV`: `KEY=VALUE` entries separated by commas. A value may hold commas too.
 
-/// Returns the entries; `None` if the text does not start with one, as Node.js's `NODE_ENV=production` does not.
+/// Returns the entries, or `None` if the text does not start with an entry. An example of the
+/// latter is Node.js's `NODE_ENV=production`.
 pub fn parse(text: &str) -> Option<Vec<(String, String)>> {
     let mut entries: Vec<(String, String)> = Vec::new();
     for part in text.split(',').filter(|part| !part.is_empty()) {
@@ -8,11 +9,13 @@ pub fn parse(text: &str) -> Option<Vec<(String, String)>> {
         let is_name = |name: &str| {
             !name.is_empty() && (entries.is_empty() || !name.contains(char::is_lowercase))
         };
-        match part
+        let assignment = part
             .split_once('=')
-            .filter(|(name, _)| is_name(name.trim()))
-        {
+            .filter(|(name, _)| is_name(name.trim()));
+
+        match assignment {
             Some((name, value)) => entries.push((name.trim().to_owned(), value.to_owned())),
+            // The comma before this part belongs to the previous value.
             None => entries.last_mut()?.1.extend([",", part]),
         }
     }
@@ -21,10 +24,11 @@ pub fn parse(text: &str) -> Option<Vec<(String, String)>> {
 
 /// Returns the text from which [`parse`] reads these entries.
 pub fn join<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
-    let entries = entries
+    entries
         .into_iter()
-        .map(|(name, value)| format!("{name}={value}"));
-    entries.collect::<Vec<_>>().join(",")
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
-//! `~` and `$NAME` in paths, which no shell has expanded in a file, in quotes or after `--flag=`.
+//! Expands `~` and `$NAME` in paths where no shell has done so: in a file, in quotes or after
+//! `--flag=`.
 
 use std::{fs, os::unix::fs::FileTypeExt, path::Path};
 
 /// Why a path is not expanded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathProblem {
-    /// Earlier releases did not expand paths, and may have put a chain there.
+    /// The literal path holds data. Earlier releases did not expand paths, and may have put a chain
+    /// there.
     #[error(
         "is taken literally, because {path} holds data; move that away to have the path expanded"
     )]
@@ -13,29 +15,33 @@ pub enum PathProblem {
         /// The literal path.
         path: String,
     },
-    /// A shell would insert nothing, and so name another directory.
+    /// The path uses an unset variable. A shell would insert nothing, and so name another
+    /// directory.
     #[error("uses ${name}, which is not set; set it, or write the full path")]
     Unset {
         /// The variable.
         name: String,
     },
-    /// Only a shell can expand it.
+    /// The path uses syntax that only a shell can expand.
     #[error("uses shell syntax other than ~/, $NAME and ${{NAME}}; write the full path")]
     Unsupported,
 }
 
-/// Whether a file can be read only once.
+/// Returns whether a file is a pipe, which can be read only once.
 pub fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.file_type().is_fifo())
 }
 
-/// Whether a setting takes a URL or a directory, and this value is a directory.
+/// Returns whether a setting takes a URL or a directory, and this value is a directory.
 pub fn is_directory_for_url(name: &str, value: &str) -> bool {
     name == "BACKUP_URL" && !value.trim().is_empty() && !value.contains("://")
 }
 
-/// Returns the path that `text` means. `base` is the directory of the file that holds it; without one, a shell has seen the
-/// text, and a `$` after its start is part of a name.
+/// Returns the path that `text` means, and the problem if the text is not expanded.
+///
+/// `base` is the directory of the settings file that contains the text. Without a base, a shell has
+/// already seen the text, so it is expanded only if it starts with `~` or `$`. Otherwise any `$` is
+/// part of a file name.
 pub(crate) fn resolve(
     text: &str,
     base: Option<&Path>,
@@ -44,25 +50,28 @@ pub(crate) fn resolve(
     if base.is_none() && !text.starts_with(['~', '$']) {
         return (text.to_owned(), None);
     }
-    let located = |path: &str| {
+
+    let to_absolute = |path: &str| {
         let path = base.unwrap_or(Path::new("")).join(path);
         std::path::absolute(&path)
             .unwrap_or(path)
             .to_string_lossy()
             .into_owned()
     };
-    let literal = located(text);
+
+    let literal = to_absolute(text);
     match expand(text, variable) {
         Ok(expanded) if expanded == text => (literal, None),
         _ if holds_data(literal.as_ref()) => (
             literal.clone(),
             Some(PathProblem::Literal { path: literal }),
         ),
-        Ok(expanded) => (located(&expanded), None),
+        Ok(expanded) => (to_absolute(&expanded), None),
         Err(problem) => (literal, Some(problem)),
     }
 }
 
+/// Returns whether a path is a file, or a directory that is not empty.
 fn holds_data(path: &Path) -> bool {
     fs::read_dir(path).map_or_else(|_| path.exists(), |mut entries| entries.next().is_some())
 }
@@ -71,34 +80,37 @@ fn expand(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Strin
     if !text.starts_with('~') && !text.contains('$') {
         return Ok(text.to_owned());
     }
-    // As in `"$HOME"/node`.
+
+    // Drop the quotes that a shell would remove, as in `"$HOME"/node`.
     let text = &*text.replace('"', "");
-    let value = |name: &str| {
+    let value_of = |name: &str| {
         variable(name).ok_or_else(|| PathProblem::Unset {
             name: name.to_owned(),
         })
     };
-    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
+
     let (mut path, mut rest) = match text.strip_prefix('~') {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => (value("HOME")?, rest),
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => (value_of("HOME")?, rest),
         Some(_) => return Err(PathProblem::Unsupported),
         None => (String::new(), text),
     };
+
     while let Some((before, after)) = rest.split_once('$') {
         path.push_str(before);
         let name;
         (name, rest) = match after.chars().next() {
             Some('{') => after[1..]
                 .split_once('}')
-                .filter(|(name, _)| !name.is_empty() && name.chars().all(is_part))
+                .filter(|(name, _)| !name.is_empty() && name.chars().all(is_name_char))
                 .ok_or(PathProblem::Unsupported)?,
             Some('(') => return Err(PathProblem::Unsupported),
-            _ => after.split_at(after.find(|c| !is_part(c)).unwrap_or(after.len())),
+            _ => after.split_at(after.find(|c| !is_name_char(c)).unwrap_or(after.len())),
         };
         if name.is_empty() {
             path.push('$');
         } else {
-            path.push_str(&value(name)?);
+            path.push_str(&value_of(name)?);
         }
     }
     Ok(path + rest)

@@ -1,7 +1,9 @@
-//! The settings of a whole chain with the files that they name, as the registry's encrypted backup holds them.
+//! The settings of a whole chain with the files that they name, as the registry's encrypted backup
+//! holds them.
 //!
-//! A registry does not see the gateway's settings, so its launcher leaves those of every role in a [`PLAN_FILE`]. That has no
-//! file contents: [`SettingsOrigin::read`] adds them for each backup, so a rotated token is saved too.
+//! A registry does not see the gateway's settings, so its launcher writes the settings of every
+//! role to a [`PLAN_FILE`]. The plan file does not include the content of the named files.
+//! [`SettingsOrigin::read`] reads them for each backup, so that a rotated token is saved too.
 
 mod origin;
 
@@ -24,12 +26,14 @@ use crate::{
     sources::{Source, Value, Values},
 };
 
-/// The launcher's file in the registry's data directory or settings volume. Relative paths in it start there.
+/// The launcher's file in the registry's data directory or settings volume. Relative paths in the
+/// file start at that directory.
 pub const PLAN_FILE: &str = "settings.json";
-/// Largest saved file, bytes: four times a bundle of all public CAs. A larger one counts as missing.
+/// The maximum size of a saved file: four times a bundle of all public CAs. A larger file counts as
+/// missing.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Files whose content a backup holds elsewhere.
-const HELD_ELSEWHERE: [&str; 3] = [
+const FILES_BACKED_UP_ELSEWHERE: [&str; 3] = [
     "AUTHORITY_KEY_FILE",
     "GENESIS_FILE",
     "GENESIS_TEMPLATE_FILE",
@@ -40,13 +44,14 @@ const HELD_ELSEWHERE: [&str; 3] = [
 pub struct SavedSetting {
     /// The role.
     pub role: Role,
-    /// Name of its variable.
+    /// The name of the setting's variable.
     pub name: String,
-    /// Its value, which may be a secret.
+    /// The value, which may be a secret.
     pub value: String,
-    /// Whether it names a file whose content belongs in the backup.
+    /// Whether the value names a file whose content belongs in the backup.
     pub is_file: bool,
-    /// Whether it protects something. The release that restores it may not know the setting.
+    /// Whether this is a security setting. The flag is saved because the release that restores the
+    /// backup may not know the setting.
     pub is_security: bool,
 }
 
@@ -77,25 +82,28 @@ impl fmt::Debug for SavedSettings {
 impl SavedSettings {
     /// Takes the values that `of` returns for each role, without reading files.
     pub fn new(catalogue: &Catalogue, of: impl Fn(Role) -> Values) -> Self {
-        // Only NODE_ENV can carry variables of libraries. Its other entries are among the nodes' settings.
-        let mut foreign = of(Role::Node);
-        foreign.retain(|name, _| !catalogue.has(Role::Node, name));
-        let foreign = node_env::join(
-            foreign
+        // Reduce NODE_ENV to the variables of libraries, which nothing else can carry. Its other
+        // entries are saved among the nodes' settings.
+        let mut library_variables = of(Role::Node);
+        library_variables.retain(|name, _| !catalogue.has(Role::Node, name));
+        let library_variables = node_env::join(
+            library_variables
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.text.as_str())),
         );
+
         let mut settings = Vec::new();
         for role in [Role::Launcher].into_iter().chain(Role::SERVICES) {
             let mut values = of(role);
             values.insert(
                 "NODE_ENV".to_owned(),
-                Value::new(foreign.as_str(), Source::NodeEnv),
+                Value::new(library_variables.as_str(), Source::NodeEnv),
             );
             values.retain(|name, value| catalogue.has(role, name) && !value.text.is_empty());
             settings.extend(values.into_iter().map(|(name, value)| SavedSetting {
                 role,
-                is_file: catalogue.is::<Input>(&name) && !HELD_ELSEWHERE.contains(&name.as_str()),
+                is_file: catalogue.is::<Input>(&name)
+                    && !FILES_BACKED_UP_ELSEWHERE.contains(&name.as_str()),
                 is_security: catalogue.is::<Security>(&name),
                 name,
                 value: value.text,
@@ -135,19 +143,19 @@ impl SavedSettings {
     /// Adds the current content of the files.
     #[must_use]
     pub fn with_files(mut self) -> Self {
-        let named = self.settings.iter().filter(|setting| setting.is_file);
-        self.files = named
+        self.files = self
+            .settings
+            .iter()
+            .filter(|setting| setting.is_file)
             .filter_map(|setting| {
-                Some((
-                    setting.value.clone(),
-                    hex::encode(read_file(Path::new(&setting.value))?),
-                ))
+                let content = read_file(Path::new(&setting.value))?;
+                Some((setting.value.clone(), hex::encode(content)))
             })
             .collect();
         self
     }
 
-    /// Whether the content of every file is there.
+    /// Returns whether the content of every file is there.
     pub fn has_all_files(&self) -> bool {
         self.settings
             .iter()
@@ -166,7 +174,8 @@ impl SavedSettings {
         serde_json::to_vec(self).expect("plain data of ours is always JSON")
     }
 
-    /// Whether the gateway's settings were known. If not, the chain may have had protection that these lack.
+    /// Returns whether the gateway's settings were known. If not, the chain may have had security
+    /// settings that were not saved.
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
@@ -189,7 +198,7 @@ impl SavedSettings {
     }
 }
 
-/// Whether any process can read a path again: it is neither a pipe nor a descriptor.
+/// Returns whether any process can read a path again: it is neither a pipe nor a descriptor.
 pub fn is_lasting_file(path: &Path) -> bool {
     let descriptors = ["/dev/fd", "/dev/stdin", "/proc/self"];
     path.is_file() && !descriptors.iter().any(|start| path.starts_with(start))
@@ -199,6 +208,7 @@ fn read_file(path: &Path) -> Option<Vec<u8>> {
     if !is_lasting_file(path) {
         return None;
     }
+
     let mut bytes = Vec::new();
     File::open(path)
         .ok()?

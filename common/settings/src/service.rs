@@ -1,4 +1,5 @@
-//! Turns the values of a role into its configuration. A start and `axolotl config check` both go this way.
+//! Turns the values of a role into its configuration. Starting a service and
+//! `axolotl config check` both use this code.
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +28,8 @@ pub trait Service: Args {
     /// What the role runs with.
     type Config;
 
-    /// Checks how the values fit together, and reads the files that they name. Returns `None` only after adding a fault.
+    /// Checks how the values fit together, and reads the files that they name. Returns `None` only
+    /// after adding a fault.
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Self::Config>;
 
     /// Returns what is unsafe about a valid configuration, for `config check` and the log.
@@ -35,7 +37,8 @@ pub trait Service: Args {
         Vec::new()
     }
 
-    /// Returns the secret files that the role reads by default, each with the setting that could name it.
+    /// Returns the secret files that the role reads by default, each with the setting that could
+    /// name it.
     fn default_secret_files(_config: &Self::Config) -> Vec<(&'static str, &Path)> {
         Vec::new()
     }
@@ -76,6 +79,7 @@ pub trait Service: Args {
         if !line.unknown_flags.is_empty() {
             return Err(Faults::one(line.unknown_flags.join("\n")));
         }
+
         let sources =
             Sources::new(Catalogue::new(&[(Self::ROLE, &command)]), []).with_flags(line.flags);
         Self::read(&plan::of_service(&sources, Self::ROLE), &sources)
@@ -96,12 +100,15 @@ fn with_values(
     })
 }
 
-/// Gives an argument these values, if there are any, unless its flag is used.
+/// Makes `items` the default of an argument, so that its flag still overrides them. Does nothing if
+/// there are no items.
 pub(crate) fn with_default(argument: Arg, items: Vec<OsString>) -> Arg {
     if items.is_empty() {
         return argument;
     }
-    // clap wants static text, and a process reads its settings a few times at most.
+
+    // clap needs `'static` values. The leak is harmless, because a process reads its settings a few
+    // times at most.
     let items = items
         .into_iter()
         .map(|item| &*Box::leak(item.into_boxed_os_str()));
@@ -111,7 +118,8 @@ pub(crate) fn with_default(argument: Arg, items: Vec<OsString>) -> Arg {
         .required(false)
 }
 
-/// Returns a value, or the items of a list, as far as the argument's parser accepts them.
+/// Splits a value into items if the argument takes a list, and returns the items that the
+/// argument's parser accepts. Adds a fault for each other item.
 pub(crate) fn valid_items(
     argument: &Arg,
     value: &Value,
@@ -121,9 +129,13 @@ pub(crate) fn valid_items(
     let name = variable_of(argument).unwrap_or_default();
     let text = value.text.as_str();
     let is_optional = argument.get_default_values().is_empty();
-    if text.is_empty() && value.source == Source::Flag && argument.get::<NonEmpty>().is_some() {
+
+    let is_empty_flag = text.is_empty() && value.source == Source::Flag;
+    if is_empty_flag && argument.get::<NonEmpty>().is_some() {
         faults.invalid(name, text, "it is empty; name a file, or omit the flag");
     }
+
+    // A value of only whitespace counts as unset, except for a security setting.
     let is_blank = text.trim().is_empty() && argument.get::<Security>().is_none();
     let mut items: Vec<OsString> = match argument.get_value_delimiter() {
         Some(_) => list(text).map(Into::into).collect(),
@@ -131,10 +143,12 @@ pub(crate) fn valid_items(
         None if is_path(argument) => vec![sources.original(name, text)],
         None => vec![text.trim().into()],
     };
+
     items.retain(|item| {
         let Some(why) = refusal(argument, item) else {
             return true;
         };
+
         let item = item.to_string_lossy();
         let shown = sources.catalogue.shown(name, &item);
         if text.is_empty() {
@@ -142,7 +156,8 @@ pub(crate) fn valid_items(
         } else if shown == item {
             faults.invalid(name, shown, why);
         } else {
-            // A parser may quote what it refuses.
+            // The value is secret, and the parser's error may quote it. Hide the parts that can
+            // hold credentials.
             let parts = list(&item).filter(|part| part.contains('@'));
             faults.invalid(
                 name,
@@ -155,17 +170,17 @@ pub(crate) fn valid_items(
     items
 }
 
-/// Returns why the parser of an argument refuses a value. clap runs a parser only as part of a command.
+/// Returns why the parser of an argument refuses a value, or `None` if it accepts the value.
 pub(crate) fn refusal(argument: &Arg, value: &OsStr) -> Option<String> {
-    let alone = Arg::new("value")
+    // clap runs a parser only as part of a command, so build a command with just this parser.
+    let sole_argument = Arg::new("value")
         .value_parser(argument.get_value_parser().clone())
         .ignore_case(true);
-    let read = Command::new("axolotl").arg(alone).try_get_matches_from([
-        "axolotl".as_ref(),
-        "--".as_ref(),
-        value,
-    ]);
-    let error = read.err()?;
+    let parsed = Command::new("axolotl")
+        .arg(sole_argument)
+        .try_get_matches_from(["axolotl".as_ref(), "--".as_ref(), value]);
+
+    let error = parsed.err()?;
     Some(
         error
             .source()

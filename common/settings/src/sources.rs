@@ -1,4 +1,5 @@
-//! Precedence. A flag outranks a variable, then come an env file, a role's table in the settings file, and its top level.
+//! The sources of settings. In order of precedence, they are: a flag, a variable, an env file, the
+//! role's table in the settings file, and the top level of the settings file.
 
 use std::{
     collections::BTreeMap,
@@ -15,10 +16,11 @@ use crate::{
     path::{self, PathProblem},
 };
 
-/// Least similarity at which a setting is suggested for an unknown key.
-const SIMILAR: f64 = 0.5;
-/// Least similarity at which a variable counts as misspelt. Most variables are other programs'.
-const MISSPELT: f64 = 0.86;
+/// The lowest similarity at which a setting is suggested for an unknown key.
+const MIN_SUGGESTION_SIMILARITY: f64 = 0.5;
+/// The lowest similarity at which a variable counts as a misspelt setting. It is high, because most
+/// variables belong to other programs.
+const MIN_MISSPELLING_SIMILARITY: f64 = 0.86;
 
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,17 +33,17 @@ pub enum Source {
     NodeEnv,
     /// A file.
     File {
-        /// Its path.
+        /// The file's path.
         path: PathBuf,
-        /// The role in whose table the value stands.
+        /// The role whose table contains the value, or `None` at the top level.
         table: Option<Role>,
     },
-    /// It follows from this other setting.
+    /// The value follows from this other setting.
     Implied(&'static str),
 }
 
 impl Source {
-    /// Whether the value was given to one role, and not to all that have the setting.
+    /// Returns whether the value was given to one role, and not to all that have the setting.
     pub fn is_for_one_role(&self) -> bool {
         matches!(self, Self::NodeEnv | Self::File { table: Some(_), .. })
     }
@@ -66,11 +68,11 @@ impl fmt::Display for Source {
 /// The value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// As a variable would hold it.
+    /// The value as a variable would hold it.
     pub text: String,
-    /// Where it was given.
+    /// Where the value was given.
     pub source: Source,
-    /// Why it is not expanded, if it is such a path.
+    /// Why the value is not expanded, if it is a path with such a problem.
     problem: Option<PathProblem>,
 }
 
@@ -104,21 +106,24 @@ pub struct Sources {
     pub catalogue: Catalogue,
     flags: BTreeMap<String, OsString>,
     variables: BTreeMap<String, String>,
-    /// The variables as they arrived.
-    raw: BTreeMap<OsString, OsString>,
-    /// Holds variables: a systemd unit's `EnvironmentFile`, or Compose's `.env`.
+    /// The variables before [`Self::new`] cleaned them up, including empty ones.
+    raw_variables: BTreeMap<OsString, OsString>,
+    /// A file of variables: a systemd unit's `EnvironmentFile`, or Compose's `.env`.
     pub env_file: Option<SettingsFile>,
     /// The file of `--config`.
     pub config: Option<SettingsFile>,
-    /// Whether that file was not named, but remembered by a home.
+    /// Whether the user did not name `config`, and it was remembered by a home (the directory in
+    /// which `axolotl up` keeps a chain).
     pub is_remembered: bool,
-    /// Whether this is a service of the Compose file, which gives all roles the same variables, and passes on empty ones.
+    /// Whether this is a service of the Compose file, which gives all roles the same variables, and
+    /// passes on empty ones.
     pub is_in_compose: bool,
 }
 
 impl Sources {
-    /// Takes the variables of a process, without what `env $(cat FILE)` and `docker --env-file` leave of a file: a byte order
-    /// mark, carriage returns and quotes. An empty variable counts as unset.
+    /// Creates the sources from the variables of a process. Strips what `env $(cat FILE)` and
+    /// `docker --env-file` copy verbatim from a file: a byte order mark, carriage returns and
+    /// quotes. An empty variable counts as unset.
     pub fn new(
         catalogue: Catalogue,
         variables: impl IntoIterator<Item = (OsString, OsString)>,
@@ -127,8 +132,9 @@ impl Sources {
         let clean = |(name, value): (&OsString, &OsString)| {
             let value = value.to_string_lossy();
             let value = value.trim_end_matches('\r');
-            let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-            let value = inside('"').or_else(|| inside('\'')).unwrap_or(value);
+            let unquote = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+            let value = unquote('"').or_else(|| unquote('\'')).unwrap_or(value);
+
             let name = name.to_str()?.trim_start_matches('\u{feff}');
             // By convention these two may be in lower case.
             let name = match name {
@@ -140,7 +146,7 @@ impl Sources {
         Self {
             catalogue,
             variables: raw.iter().filter_map(clean).collect(),
-            raw,
+            raw_variables: raw,
             ..Self::default()
         }
     }
@@ -152,7 +158,7 @@ impl Sources {
     }
 
     pub(crate) fn raw_variable(&self, name: &str) -> Option<&OsString> {
-        self.raw.get(std::ffi::OsStr::new(name))
+        self.raw_variables.get(std::ffi::OsStr::new(name))
     }
 
     /// Returns the bytes of the flag or variable that `text` came from: a path need not be UTF-8.
@@ -174,9 +180,9 @@ impl Sources {
         self.variables.get(name).map(String::as_str)
     }
 
-    /// Whether a setting is among the flags or variables, or in the env file.
+    /// Returns whether a setting is among the flags or variables, or in the env file.
     pub(crate) fn is_variable(&self, name: &str) -> bool {
-        self.flags.contains_key(name) || self.loose().contains_key(name)
+        self.flags.contains_key(name) || self.variable_sources().contains_key(name)
     }
 
     /// Sets a value as a flag would.
@@ -184,11 +190,12 @@ impl Sources {
         self.flags.insert(name.to_owned(), value.into());
     }
 
-    /// Removes a setting from the flags, the variables and the env file, so that the settings file decides it.
+    /// Removes a setting from the flags, the variables and the env file, so that the settings file
+    /// decides its value.
     pub fn unset(&mut self, name: &str) {
         self.flags.remove(name);
         self.variables.remove(name);
-        self.raw.remove(std::ffi::OsStr::new(name));
+        self.raw_variables.remove(std::ffi::OsStr::new(name));
         if let Some(file) = &mut self.env_file {
             file.entries.retain(|entry| entry.name != name);
         }
@@ -196,11 +203,11 @@ impl Sources {
 
     /// Points each variable that names a file at its copy in a directory, where there is one.
     pub fn relocate(&mut self, directory: &Path) {
-        for (name, value) in self
+        let file_variables = self
             .variables
             .iter_mut()
-            .filter(|(name, _)| self.catalogue.is::<Input>(name))
-        {
+            .filter(|(name, _)| self.catalogue.is::<Input>(name));
+        for (name, value) in file_variables {
             let copy = directory.join(name.to_lowercase());
             if copy.is_file() {
                 *value = copy.to_string_lossy().into_owned();
@@ -208,7 +215,7 @@ impl Sources {
         }
     }
 
-    /// Returns the value of a setting for a role.
+    /// Returns the value of a setting for a role, from the source with the highest precedence.
     pub fn get(&self, role: Role, name: &str) -> Option<Value> {
         let flag = self
             .flags
@@ -220,12 +227,13 @@ impl Sources {
             .or_else(|| self.in_file(self.config.as_ref()?, None, name))
     }
 
-    /// Whether this value of a setting is a path.
+    /// Returns whether this value of a setting is a path.
     pub fn is_path(&self, name: &str, text: &str) -> bool {
         self.catalogue.is_path(name) || path::is_directory_for_url(name, text)
     }
 
-    /// Returns the entries of the settings file by table and name, as a file in another directory would have to state them.
+    /// Returns the entries of the settings file by table and name. Paths are resolved, so that the
+    /// entries mean the same in a file in another directory.
     pub fn portable_entries(&self) -> BTreeMap<(Option<Role>, String), String> {
         let Some(file) = &self.config else {
             return BTreeMap::new();
@@ -241,7 +249,7 @@ impl Sources {
         entries.collect()
     }
 
-    /// Returns a value that stands in no file.
+    /// Returns a value that does not come from a file, and expands it if it is a path.
     pub(crate) fn value(&self, name: &str, text: &str, source: Source) -> Value {
         if !self.is_path(name, text) {
             return Value::new(text, source);
@@ -254,13 +262,16 @@ impl Sources {
         }
     }
 
-    /// Returns a value in a file. Relative paths start at its directory.
+    /// Returns a value in a file. Relative paths start at the file's directory.
     fn in_file(&self, file: &SettingsFile, table: Option<Role>, name: &str) -> Option<Value> {
-        let (text, path) = (file.get(table, name)?, file.path.clone());
+        let text = file.get(table, name)?;
+        let path = file.path.clone();
         let source = Source::File { path, table };
         if !self.is_path(name, text) {
             return Some(Value::new(text, source));
         }
+
+        // `$NAME` in a path is a variable of the process, or else a top-level entry of the file.
         let variable = |name: &str| {
             let in_file = || {
                 Some(self.expand(file.get(None, name)?)).filter(|(_, problem)| problem.is_none())
@@ -282,7 +293,8 @@ impl Sources {
     pub fn in_table(&self, role: Role, name: &str) -> Option<Value> {
         let of = |role| self.in_file(self.config.as_ref()?, Some(role), name);
         match role {
-            // They have no table, and share settings such as the genesis and the gateway's port with these two.
+            // Launchers and clients have no table. They share settings such as the genesis and the
+            // gateway's port with the gateway and the registry.
             Role::Launcher | Role::Client => of(Role::Gateway).or_else(|| of(Role::Registry)),
             role => of(role),
         }
@@ -294,7 +306,8 @@ impl Sources {
         self.catalogue.of(role).filter_map(given).collect()
     }
 
-    /// Returns the keys of the settings file that no role has, or not the role of their table, and empty security settings.
+    /// Returns a fatal finding for each key of the settings file that is unknown, is in the table
+    /// of a role that does not have it, or is an empty security setting.
     pub fn unknown_keys(&self) -> Vec<Finding> {
         let Some(file) = &self.config else {
             return Vec::new();
@@ -305,14 +318,17 @@ impl Sources {
                 _ if roles.is_empty() => unknown(&self.catalogue, &entry.name),
                 Some(role) if !roles.contains(&role) => Problem::OtherRole { roles },
                 _ if self.catalogue.is::<Security>(&entry.name) => Problem::Empty {
-                    line: entry.empty_at?,
+                    line: entry.empty_value_line?,
                 },
                 _ => return None,
             };
-            let (path, table) = (file.path.clone(), entry.table);
+
             Some(Finding {
                 name: entry.name.clone(),
-                source: Source::File { path, table },
+                source: Source::File {
+                    path: file.path.clone(),
+                    table: entry.table,
+                },
                 problem,
                 is_fatal: true,
             })
@@ -321,15 +337,17 @@ impl Sources {
     }
 
     /// Returns the names of the variables and of the env file's entries, each with its source.
-    fn loose(&self) -> BTreeMap<&str, Source> {
+    fn variable_sources(&self) -> BTreeMap<&str, Source> {
         let mut all: BTreeMap<&str, Source> = self
             .variables
             .keys()
             .map(|name| (name.as_str(), Source::Variable))
             .collect();
         if let Some(file) = &self.env_file {
-            let (path, table) = (file.path.clone(), None);
-            let source = Source::File { path, table };
+            let source = Source::File {
+                path: file.path.clone(),
+                table: None,
+            };
             let given = file.entries.iter().filter(|entry| !entry.value.is_empty());
             all.extend(given.map(|entry| (entry.name.as_str(), source.clone())));
         }
@@ -338,48 +356,64 @@ impl Sources {
 
     /// Returns the variables whose names are almost those of settings.
     pub fn misspelt(&self) -> Vec<Finding> {
-        let findings = self.loose().into_iter().filter_map(|(name, source)| {
-            // Proxies have look-alikes, and Kubernetes adds a variable for each service.
-            let is_foreign = name.ends_with("_PROXY")
-                || name.contains("_SERVICE_")
-                || name.starts_with("AXOLOTL_");
-            if is_foreign || !self.catalogue.roles(name).is_empty() {
-                return None;
-            }
-            let nearest = self.catalogue.nearest(name, MISSPELT)?;
-            Some(Finding {
-                name: name.to_owned(),
-                source,
-                problem: Problem::Unknown {
-                    nearest: Some(nearest.to_owned()),
-                },
-                is_fatal: false,
-            })
-        });
+        let findings = self
+            .variable_sources()
+            .into_iter()
+            .filter_map(|(name, source)| {
+                // Several proxy variables resemble each other, and Kubernetes adds a variable for each
+                // service.
+                let is_foreign = name.ends_with("_PROXY")
+                    || name.contains("_SERVICE_")
+                    || name.starts_with("AXOLOTL_");
+                if is_foreign || !self.catalogue.roles(name).is_empty() {
+                    return None;
+                }
+
+                let nearest = self.catalogue.nearest(name, MIN_MISSPELLING_SIMILARITY)?;
+                Some(Finding {
+                    name: name.to_owned(),
+                    source,
+                    problem: Problem::Unknown {
+                        nearest: Some(nearest.to_owned()),
+                    },
+                    is_fatal: false,
+                })
+            });
         findings.collect()
     }
 
-    /// Returns the settings among the variables of one service that only other roles have. A shell's variables are shared by
-    /// what it starts, so only those in the service's own env file can stop its start.
+    /// Returns findings for the variables of a service that are settings of other roles only.
+    ///
+    /// A shell passes its variables to everything that it starts, so only a security setting in the
+    /// service's own env file is fatal.
     pub fn strays(&self, is_used: impl Fn(&str) -> bool) -> Vec<Finding> {
-        let findings = self.loose().into_iter().filter_map(|(name, source)| {
-            let mut roles = self.catalogue.roles(name);
-            roles.retain(|role| Role::SERVICES.contains(role));
-            let is_fatal = self.catalogue.is::<Security>(name) && source != Source::Variable;
-            let is_worth_a_line = self.catalogue.is::<Security>(name) || source != Source::Variable;
-            (is_worth_a_line && !roles.is_empty() && !is_used(name)).then(|| Finding {
-                name: name.to_owned(),
-                source,
-                problem: Problem::OtherRole { roles },
-                is_fatal,
-            })
-        });
+        let findings = self
+            .variable_sources()
+            .into_iter()
+            .filter_map(|(name, source)| {
+                let mut roles = self.catalogue.roles(name);
+                roles.retain(|role| Role::SERVICES.contains(role));
+
+                let is_security = self.catalogue.is::<Security>(name);
+                let is_from_env_file = source != Source::Variable;
+                let is_fatal = is_security && is_from_env_file;
+                let is_worth_reporting = is_security || is_from_env_file;
+
+                (is_worth_reporting && !roles.is_empty() && !is_used(name)).then(|| Finding {
+                    name: name.to_owned(),
+                    source,
+                    problem: Problem::OtherRole { roles },
+                    is_fatal,
+                })
+            });
         findings.collect()
     }
 }
 
 /// Returns the problem of a name that no setting has.
 pub(crate) fn unknown(catalogue: &Catalogue, name: &str) -> Problem {
-    let nearest = catalogue.nearest(name, SIMILAR).map(str::to_owned);
+    let nearest = catalogue
+        .nearest(name, MIN_SUGGESTION_SIMILARITY)
+        .map(str::to_owned);
     Problem::Unknown { nearest }
 }

@@ -8,7 +8,7 @@ use axolotl_userfile::value;
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser};
 use humantime::format_duration;
 
-/// What clap can store.
+/// A type that clap can store as a parsed value.
 pub trait Parsed: Clone + Send + Sync + 'static {}
 
 impl<T: Clone + Send + Sync + 'static> Parsed for T {}
@@ -22,7 +22,7 @@ pub fn expecting<T: Parsed>(
     ValueParser::new(move |text: &str| parse(text.trim()).ok_or_else(|| error.clone()))
 }
 
-/// Parses a type whose own error does not say what is expected, and whose letter case means nothing.
+/// Parses a type whose own error does not say what is expected, ignoring letter case.
 pub fn parsed<T: Parsed + FromStr>(expected: &'static str) -> ValueParser {
     expecting(expected, |text| text.to_ascii_lowercase().parse::<T>().ok())
 }
@@ -38,10 +38,10 @@ pub fn text(expected: &'static str, is_valid: fn(&str) -> bool) -> ValueParser {
 pub fn choice<T: Parsed>(choices: &'static [(&'static str, T)]) -> ValueParser {
     let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
     expecting(names.join(" or "), move |text| {
-        let chosen = choices
+        choices
             .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(text));
-        chosen.map(|(_, value)| value.clone())
+            .find(|(name, _)| name.eq_ignore_ascii_case(text))
+            .map(|(_, value)| value.clone())
     })
 }
 
@@ -81,7 +81,7 @@ pub fn port() -> ValueParser {
     parsed::<u16>("a port, 0 to 65535")
 }
 
-/// Where the ports of nodes may begin.
+/// The allowed values for the first of the nodes' ports.
 const PORT_BASES: RangeInclusive<u16> = 1_024..=65_000;
 
 /// Parses the first of the ports that nodes get.
@@ -89,7 +89,7 @@ pub fn port_base() -> ValueParser {
     within("a port", PORT_BASES)
 }
 
-/// As [`port_base`]; with 0, the system chooses each port.
+/// Parses like [`port_base`], but also accepts 0, with which the system chooses each port.
 pub fn port_base_or_any() -> ValueParser {
     expecting("a port, 1024 to 65000, or 0 for free ports", |text| {
         let port: u16 = text.parse().ok()?;

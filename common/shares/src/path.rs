@@ -12,9 +12,10 @@ pub const FORWARDED_FOR: &str = "x-forwarded-for";
 /// them. Farther addresses are ignored, so those clients have the share of the last hop in common.
 const MAX_HOPS: usize = 8;
 
-/// The hop that stands for the clients that a sender does not name.
+/// A placeholder hop for the clients whose addresses a sender does not forward.
 const UNNAMED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-/// That hop in the header, as in RFC 7239, section 6.2. Release 0.6 takes it for a missing header.
+/// The form of [`UNNAMED`] in the header, as in RFC 7239, section 6.2. Release 0.6 treats it like a
+/// missing header.
 const UNNAMED_TEXT: &str = "unknown";
 
 /// Identifies a client by the addresses through which its call came, the nearest one first. The
@@ -22,7 +23,7 @@ const UNNAMED_TEXT: &str = "unknown";
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientPath {
     len: u8,
-    /// The unused ones are all [`UNNAMED`], so that equal paths compare as equal.
+    /// Unused entries are all [`UNNAMED`], so that equal paths compare as equal.
     hops: [IpAddr; MAX_HOPS],
 }
 
@@ -58,12 +59,13 @@ impl ClientPath {
         entries.join(", ")
     }
 
-    /// Returns the addresses, the nearest one first. All but that one are unproven.
+    /// Returns the addresses, the nearest one first. Only the nearest address is proven.
     pub fn hops(&self) -> &[IpAddr] {
         &self.hops[..usize::from(self.len)]
     }
 
-    /// Returns the address of the connection. No other may appear in a log, or decide on access.
+    /// Returns the address of the connection. The other hops are unproven, so they must not be
+    /// logged or used for access control.
     pub fn address(&self) -> Option<IpAddr> {
         self.hops().first().copied()
     }
@@ -136,7 +138,7 @@ impl FromIterator<IpAddr> for ClientPath {
     }
 }
 
-/// Shows no forwarded address: a sender could otherwise put somebody else's into a log.
+/// Omits forwarded addresses: a sender could otherwise put somebody else's address into a log.
 impl fmt::Debug for ClientPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientPath")

@@ -11,7 +11,7 @@ use crate::ClientPath;
 #[derive(Debug, Default)]
 pub struct Tally {
     held: BTreeMap<ClientPath, usize>,
-    connection_addresses: usize,
+    connection_address_count: usize,
 }
 
 impl Tally {
@@ -20,9 +20,9 @@ impl Tally {
         self.held.get(&path).copied().unwrap_or(0)
     }
 
-    /// Returns how many addresses of connections hold something.
+    /// Returns how many directly connected addresses hold something.
     pub fn connection_addresses(&self) -> usize {
-        self.connection_addresses
+        self.connection_address_count
     }
 
     /// Counts `count` more for a client, and for each hop before it.
@@ -32,7 +32,7 @@ impl Tally {
         }
 
         if self.held_through(client.prefix(1)) == 0 {
-            self.connection_addresses += 1;
+            self.connection_address_count += 1;
         }
         for path in client.prefixes() {
             *self.held.entry(path).or_default() += count;
@@ -49,7 +49,8 @@ impl Tally {
             *held.get_mut() = held.get().saturating_sub(count);
             if *held.get() == 0 {
                 held.remove();
-                self.connection_addresses -= usize::from(path.hops().len() <= 1);
+                let is_connection_address = path.hops().len() <= 1;
+                self.connection_address_count -= usize::from(is_connection_address);
             }
         }
     }
@@ -63,8 +64,8 @@ impl Tally {
     pub fn room_for(&self, client: ClientPath, sender: ClientPath, share: usize) -> usize {
         let mut room = share.saturating_sub(self.held_through(sender));
 
-        for count in sender.hops().len() + 1..=client.hops().len() {
-            let held = self.held_through(client.prefix(count));
+        for hop_count in sender.hops().len() + 1..=client.hops().len() {
+            let held = self.held_through(client.prefix(hop_count));
             let own_share = (room + held).div_ceil(2);
             room = own_share.saturating_sub(held);
         }

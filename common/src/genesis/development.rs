@@ -1,4 +1,4 @@
-//! Development chains: which chains are one, and the accounts that tools expect on them.
+//! Recognises development chains, and funds the accounts that Ethereum tools expect on them.
 
 use serde_json::{Map, Value, json};
 
@@ -55,23 +55,25 @@ const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
 /// Balance of each account for tools, wei: 100 ether.
 const TOOL_BALANCE_HEX: &str = "0x56bc75e2d63100000";
 
-/// Returns whether a chain has a signer, a faucet and `nodes kill`. `is_marked` says whether its
-/// genesis has [`DEVELOPMENT_MODE_FIELD`].
+/// Returns whether a chain is a development chain, which offers a signer, a faucet and
+/// `nodes kill`. `is_marked` says whether its genesis has [`DEVELOPMENT_MODE_FIELD`].
 pub fn is_development_chain(chain_id: Option<u64>, is_marked: bool) -> bool {
     is_marked || chain_id == Some(DEV_CHAIN_ID)
 }
 
 /// Funds the senders of [`KEYLESS_DEPLOYMENTS`] and the zero address. An account that `alloc`
-/// already has, in any spelling, stays as it is.
-pub(super) fn fund_tools(alloc: &mut Map<String, Value>) {
-    let senders = KEYLESS_DEPLOYMENTS.iter().map(|known| known.sender);
+/// already has, in any letter case and with or without `0x`, stays as it is.
+pub(super) fn fund_tool_accounts(alloc: &mut Map<String, Value>) {
+    let senders = KEYLESS_DEPLOYMENTS
+        .iter()
+        .map(|deployment| deployment.sender);
 
     for address in senders.chain([ZERO_ADDRESS]) {
-        let is_same = |name: &String| {
-            let digits = name.strip_prefix("0x").unwrap_or(name);
+        let is_same_address = |key: &String| {
+            let digits = key.strip_prefix("0x").unwrap_or(key);
             digits.eq_ignore_ascii_case(&address[2..])
         };
-        if !alloc.keys().any(is_same) {
+        if !alloc.keys().any(is_same_address) {
             alloc.insert(address.to_owned(), json!({ "balance": TOOL_BALANCE_HEX }));
         }
     }

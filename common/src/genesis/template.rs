@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::{
     AxolotlGenesis, ConsensusTiming, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
     DEVELOPMENT_MODE_FIELD, GenesisDocument, GenesisError, GenesisFieldFault, chain_config,
-    check_numbers, dev_alloc, development::fund_tools, field_error, text_after_accounts,
+    check_numbers, dev_alloc, development::fund_tool_accounts, field_error, text_after_accounts,
 };
 use crate::{
     crypto::PublicKey,
@@ -169,7 +169,7 @@ impl GenesisTemplate {
         self
     }
 
-    /// Requires this release for the chain, unless the template allows an older one.
+    /// Sets `oldestRelease` to this program's release, unless the template allows an older one.
     #[must_use]
     pub fn preferring_newest_release(mut self) -> Self {
         if !self.allows_release_0_5() {
@@ -231,7 +231,7 @@ impl GenesisTemplate {
     #[must_use]
     pub fn funding_tools(mut self) -> Self {
         if let Some(alloc) = self.alloc_mut() {
-            fund_tools(alloc);
+            fund_tool_accounts(alloc);
         }
         self
     }
@@ -240,7 +240,7 @@ impl GenesisTemplate {
     fn ethereum_fields_of_genesis(&self, is_marked: bool) -> Map<String, Value> {
         let mut fields = self.ethereum_fields.clone();
         if is_marked && let Some(Value::Object(alloc)) = fields.get_mut("alloc") {
-            fund_tools(alloc);
+            fund_tool_accounts(alloc);
         }
         fields
     }
@@ -354,8 +354,8 @@ impl GenesisTemplate {
         has_fixed_fee && chain.axolotl().max_base_fee_multiple.is_none()
     }
 
-    /// Returns whether the template has `developmentMode`, while the chain is an ordinary one. Like
-    /// a fixed fee that the chain lacks, this does not count as a difference.
+    /// Returns whether the template has `developmentMode`, but the chain is no development chain.
+    /// [`Self::differences`] reports neither this mismatch nor a fixed fee that the chain lacks.
     pub fn has_development_mode_that_chain_lacks(&self, chain: &GenesisDocument) -> bool {
         let is_marked = self.axolotl_fields.get(DEVELOPMENT_MODE_FIELD) == Some(&true.into());
         is_marked && !chain.is_development()
@@ -371,8 +371,9 @@ impl GenesisTemplate {
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
 
-        // `genesis template --dev` of earlier releases wrote no marker. A script that regenerates
-        // its template must still match the chain that it created then.
+        // In earlier releases, `genesis template --dev` does not write `developmentMode`. Ignore
+        // the field if the chain lacks it, so that a regenerated template still matches such a
+        // chain.
         let is_marked = chain.axolotl().is_marked_for_development;
         if !is_marked {
             axolotl.remove(DEVELOPMENT_MODE_FIELD);

@@ -1,4 +1,4 @@
-//! The conditions that a node judges by itself (decision 90).
+//! The health conditions that a node detects by itself (decision 90).
 //!
 //! A node's `/status`, its metrics, `axolotl status` and `doctor` all read the result of
 //! [`NodeObservations::conditions`].
@@ -79,28 +79,30 @@ impl NodeObservations {
         let halt = self.chain_halt();
         let own_fault = self.own_fault();
 
-        // During a halt nobody votes, and the halt is the news.
-        let idle_seats = match halt {
+        // During a halt no validator votes, so report the halt and not each seat.
+        let non_voting_seats = match halt {
             Some(_) => Vec::new(),
-            None => self.idle_seats(own_fault.as_ref()),
+            None => self.non_voting_seats(own_fault.as_ref()),
         };
+
+        // If the chain has halted or this node has a seat, another condition raises the alert.
         let is_own_fault_explained = halt.is_some() || self.seat.is_some();
         let is_cut_off =
             halt.is_none() && matches!(self.unready, Some(Unready::ValidatorsMissing { .. }));
 
-        let mut found = Vec::from_iter(self.full_disks().map(|fault| fault.raise()));
-        found.extend(halt.map(|halt| NodeFault::ChainHalted(halt.clone()).raise()));
-        found.extend(idle_seats.iter().map(NodeFault::raise));
-        found.extend(own_fault.map(|fault| fault.raise().quiet_if(is_own_fault_explained)));
+        let mut conditions = Vec::from_iter(self.full_disks().map(|fault| fault.raise()));
+        conditions.extend(halt.map(|halt| NodeFault::ChainHalted(halt.clone()).raise()));
+        conditions.extend(non_voting_seats.iter().map(NodeFault::raise));
+        conditions.extend(own_fault.map(|fault| fault.raise().quiet_if(is_own_fault_explained)));
 
         // A node that reaches no peers is unlikely to reach the registry, for the same reason.
         let registry_fault = self.registry_fault();
-        found.extend(registry_fault.map(|fault| fault.raise().quiet_if(is_cut_off)));
+        conditions.extend(registry_fault.map(|fault| fault.raise().quiet_if(is_cut_off)));
 
-        found.extend(self.spare_condition());
-        found.extend(self.silent_members().map(|fault| fault.raise()));
-        found.extend(self.upkeep().iter().map(NodeFault::raise));
-        found
+        conditions.extend(self.spare_condition());
+        conditions.extend(self.silent_members().map(|fault| fault.raise()));
+        conditions.extend(self.maintenance_faults().iter().map(NodeFault::raise));
+        conditions
     }
 
     fn registry(&self) -> Option<&RegistryView> {
@@ -110,13 +112,17 @@ impl NodeObservations {
     /// Returns the seats of the node's owner.
     fn owned_seats(&self) -> impl Iterator<Item = &ValidatorView> {
         let owner = &self.view.owner;
-        let seats = self.view.validators.iter();
-        seats.filter(move |seat| owner.is_some() && seat.owner == *owner)
+        self.view
+            .validators
+            .iter()
+            .filter(move |seat| owner.is_some() && seat.owner == *owner)
     }
 
+    /// Returns whether this node itself holds the seat.
     fn is_own(&self, seat: &ValidatorView) -> bool {
-        let own = self.seat.as_ref();
-        own.is_some_and(|own| own.public_key == seat.public_key)
+        self.seat
+            .as_ref()
+            .is_some_and(|own_seat| own_seat.public_key == seat.public_key)
     }
 
     /// Returns the node's stall if the whole chain has stopped, and not just this node.
@@ -124,6 +130,7 @@ impl NodeObservations {
         // A follower cannot tell a halt from upstreams that have stalled, and reports `stale`.
         let stall = self.stall.as_ref().filter(|_| !self.view.is_follower)?;
 
+        // If the registry knows a higher block, the chain has gone on without this node.
         let registry = self.registry();
         if registry.is_some_and(|registry| registry.height > stall.last_block_height) {
             return None;
@@ -143,8 +150,10 @@ impl NodeObservations {
     fn reaches_another_member(&self) -> bool {
         let is_sibling =
             |seat: &ValidatorView| seat.owner.is_some() && seat.owner == self.view.owner;
-        let mut seats = self.view.validators.iter();
-        seats.any(|seat| seat.is_reachable && !self.is_own(seat) && !is_sibling(seat))
+        self.view
+            .validators
+            .iter()
+            .any(|seat| seat.is_reachable && !self.is_own(seat) && !is_sibling(seat))
     }
 
     /// Returns what keeps this node from serving clients, or from voting if it had a seat.
@@ -156,6 +165,7 @@ impl NodeObservations {
             return Some(NodeFault::Unfit { why: why.clone() });
         }
 
+        // A stall that is no halt of the whole chain means that this node has fallen behind.
         let stall = self.stall.clone().filter(|_| self.chain_halt().is_none());
         stall.map(|stall| NodeFault::Behind {
             height: stall.last_block_height,
@@ -164,8 +174,8 @@ impl NodeObservations {
     }
 
     /// Returns a fault for each seat of this node or of its owner whose validator does not vote.
-    fn idle_seats(&self, own_fault: Option<&NodeFault>) -> Vec<NodeFault> {
-        let own = self.seat.iter().filter_map(|seat| {
+    fn non_voting_seats(&self, own_fault: Option<&NodeFault>) -> Vec<NodeFault> {
+        let own_seat_fault = self.seat.iter().filter_map(|seat| {
             let cause = match own_fault {
                 Some(fault) => fault.to_string(),
                 None if seat.voting == Some(false) => {
@@ -177,8 +187,8 @@ impl NodeObservations {
             Some(NodeFault::SeatNotVoting { node, cause })
         });
 
-        let siblings = self.owned_seats().filter(|seat| !self.is_own(seat));
-        let siblings = siblings.filter_map(|seat| {
+        let sibling_seats = self.owned_seats().filter(|seat| !self.is_own(seat));
+        let sibling_faults = sibling_seats.filter_map(|seat| {
             let is_silent = seat.voting == Some(false);
             let silence = is_silent.then(|| "its votes do not arrive".to_owned());
             let cause = self.registry_objection(seat).or(silence)?;
@@ -186,13 +196,13 @@ impl NodeObservations {
             Some(NodeFault::ValidatorSilent { node, cause })
         });
 
-        own.chain(siblings).collect()
+        own_seat_fault.chain(sibling_faults).collect()
     }
 
     /// Returns why the registry counts no votes of a validator. A validator cannot see for itself
     /// that its votes are lost on their way.
     fn registry_objection(&self, seat: &ValidatorView) -> Option<String> {
-        // In a view of an earlier epoch, a validator that has just got its seat does not vote.
+        // Ignore a view from an earlier epoch: it shows a newly seated validator as not voting.
         let registry = self.registry().filter(|view| view.epoch >= self.epoch)?;
         let node = registry.node(&seat.node_id).filter(|node| !node.voting)?;
 
@@ -225,15 +235,17 @@ impl NodeObservations {
         let first_seat = self.owned_seats().next()?;
         let is_missing = registry.spare_count == 0 && self.stall.is_none();
 
-        // While a member reboots one machine after the other, some spare is always missing. The
-        // alert's delay starts over with each machine, because only the validator raises it.
+        // While a member reboots one machine after the other, some spare is always missing. Only
+        // the holder of the owner's first seat raises the alert, so that the alert's delay starts
+        // over with each machine.
         let fault = NodeFault::NoSpare {
             owner: owner.clone(),
         };
         is_missing.then(|| fault.raise().quiet_if(!self.is_own(first_seat)))
     }
 
-    /// Returns the other owners that do not vote, if the rest could not bear the loss of one more.
+    /// Returns a fault that names the other owners that do not vote, if the loss of one more owner
+    /// could leave the rest without a supermajority of the seats.
     fn silent_members(&self) -> Option<NodeFault> {
         let seats = &self.view.validators;
         let mut seats_by_owner: BTreeMap<&OwnerName, Vec<&ValidatorView>> = BTreeMap::new();
@@ -254,6 +266,7 @@ impl NodeObservations {
             return None;
         }
 
+        // Assume the worst case: the next owner to fail is the one with the most seats.
         let present_seats = present.iter().map(|(_, seats)| seats.len());
         let seats_after_next_loss = present_seats.clone().sum::<usize>() - present_seats.max()?;
         let owners = silent.into_iter().map(|(owner, _)| owner.clone()).collect();
@@ -261,36 +274,48 @@ impl NodeObservations {
             .then_some(NodeFault::MemberSilent { owners })
     }
 
-    /// Returns the full disks of the owner's nodes. Such a node exits, so it cannot say so itself.
+    /// Returns a fault for each of the owner's nodes whose disk is full. Such a node exits, so it
+    /// cannot report the fault itself.
     fn full_disks(&self) -> impl Iterator<Item = NodeFault> {
-        let nodes = self.registry().into_iter().flat_map(|view| &view.nodes);
-        let full = nodes.filter(|node| node.is_disk_full);
-        full.map(|node| NodeFault::NodeDiskFull {
-            node: node.node_id.clone(),
-        })
+        self.registry()
+            .into_iter()
+            .flat_map(|view| &view.nodes)
+            .filter(|node| node.is_disk_full)
+            .map(|node| NodeFault::NodeDiskFull {
+                node: node.node_id.clone(),
+            })
     }
 
     /// Returns the faults that do no harm yet.
-    fn upkeep(&self) -> Vec<NodeFault> {
-        let low_disk = self.disk.filter(|disk| disk.is_nearly_full());
-        let low_disk = low_disk.map(|disk| NodeFault::DiskLow {
-            left_mb: disk.free_bytes / 1_000_000,
-        });
+    fn maintenance_faults(&self) -> Vec<NodeFault> {
+        let low_disk =
+            self.disk
+                .filter(|disk| disk.is_nearly_full())
+                .map(|disk| NodeFault::DiskLow {
+                    left_mb: disk.free_bytes / 1_000_000,
+                });
 
-        let expiry = self.certificate_expiry.clone();
-        let certificate = expiry.map(|time| NodeFault::CertificateDue { time });
+        let certificate = self
+            .certificate_expiry
+            .clone()
+            .map(|time| NodeFault::CertificateDue { time });
 
         let view = &self.view;
-        let awaited = view.owner.as_ref();
-        let awaited = awaited.filter(|owner| view.awaited_owners.contains(owner));
-        let approval = awaited.zip(view.proposal.as_ref());
-        let approval = approval.map(|(owner, proposal)| NodeFault::ApprovalNeeded {
-            owner: owner.clone(),
-            epoch: proposal.epoch,
-            change: proposal.change_description.clone(),
-        });
+        let awaited_owner = view
+            .owner
+            .as_ref()
+            .filter(|owner| view.awaited_owners.contains(owner));
+        let approval = awaited_owner
+            .zip(view.proposal.as_ref())
+            .map(|(owner, proposal)| NodeFault::ApprovalNeeded {
+                owner: owner.clone(),
+                epoch: proposal.epoch,
+                change: proposal.change_description.clone(),
+            });
 
-        let faults = [low_disk, certificate, approval];
-        faults.into_iter().flatten().collect()
+        [low_disk, certificate, approval]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }

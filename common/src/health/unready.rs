@@ -25,28 +25,28 @@ pub enum Unready {
         /// The registry's answer, for people.
         registry: String,
     },
-    /// Blocks since the last checkpoint are executed again.
+    /// The node is replaying the blocks since its last checkpoint.
     ReplayingBlocks {
-        /// Blocks that are done.
+        /// Number of blocks replayed so far.
         done: u64,
-        /// Blocks in all.
+        /// Number of blocks to replay in total.
         total: u64,
     },
-    /// The journal of the pool is read.
+    /// The node is reading the journal of its transaction pool.
     ReadingJournal,
-    /// The state of a peer is copied.
+    /// The node is downloading a peer's state by state sync.
     CopyingState {
-        /// How far that is.
+        /// Progress of the state sync.
         step: CatchUpProgress,
     },
-    /// Peers are ahead.
+    /// The node is fetching blocks from peers that are ahead.
     FetchingBlocks {
         /// Height of the head.
         height: Height,
         /// Highest head of the peers.
         target: Height,
     },
-    /// The peers' pending transactions are copied.
+    /// The node is fetching its peers' pending transactions.
     SyncingPool,
     /// The disk or the consensus thread does not respond.
     Hung,
@@ -54,7 +54,7 @@ pub enum Unready {
     ValidatorsMissing {
         /// Reachable validators, including this node.
         reached: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
         /// Size of a quorum.
         quorum: usize,
@@ -68,7 +68,7 @@ pub enum Unready {
     Stale {
         /// Height of the head.
         height: Height,
-        /// Its age.
+        /// Age of the head block.
         seconds: u64,
     },
     /// The upstreams have pruned the block above this follower's head, and it may not skip it.
@@ -78,9 +78,9 @@ pub enum Unready {
     },
     /// The chain was restarted or recovered by force below this follower's head.
     AbandonedTimeline {
-        /// The epoch that began then.
+        /// The epoch that the restart or forced recovery began.
         epoch: Epoch,
-        /// The block that it continues.
+        /// The block from which that epoch continues the chain.
         base: Height,
         /// Height of this node's head.
         height: Height,
@@ -168,16 +168,16 @@ impl Unready {
     }
 }
 
-/// Who has not given the genesis.
+/// The source from which a node has failed to get the genesis, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum NoGenesis {
-    /// The registry has not formed it, or does not answer.
+    /// The registry has not formed the genesis, or does not answer.
     Registry {
         /// Its answer, for people.
         registry: String,
     },
-    /// No upstream of this follower gives it.
+    /// No upstream of this follower provides the genesis.
     Upstreams {
         /// The cause for each, for people.
         upstreams: Vec<String>,

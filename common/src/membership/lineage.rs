@@ -126,10 +126,10 @@ fn is_motion_current(
     // The approvals of a motion cover neither the record's number nor its charter's epoch. The
     // authority could otherwise repeat an old motion, or revive an appointment of former owners.
     let is_in_order = (governance_epoch..record.number).contains(&motion.amends.epoch);
-    let has_own_epoch_in_charter = record.ownership.as_deref().is_some_and(|new| {
+    let has_expected_charter_epoch = record.ownership.as_deref().is_some_and(|new| {
         new.charter.as_ref().is_none_or(|charter| {
             charter.last_share_change_epoch == expected_owners_since(owners, new, record.number)
         })
     });
-    is_in_order && has_own_epoch_in_charter && owners.is_some_and(|owners| motion.is_for(owners))
+    is_in_order && has_expected_charter_epoch && owners.is_some_and(|owners| motion.is_for(owners))
 }

@@ -6,7 +6,7 @@
 //! | genesis, withdrawal, forced, restart, or the first with motions | `Renews` |
 //! | any other: a swap, a revocation, an anchor, a recovery | `Keeps` |
 //!
-//! The first two kinds start a new governance, which voids every motion of the old one. So no
+//! `Amends` and `Renews` start a new governance, which voids every motion of the old one. So no
 //! motion is carried twice, after its withdrawal, or again after blocks were lost.
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -98,7 +98,7 @@ pub(super) fn check_governance(
 
     let is_valid_link = match (old.governance(), link) {
         // Motions start with the record that raises the oldest release, or with the first owners.
-        // Validators vote for the latter only if the chain has raised the oldest release before.
+        // Validators vote for first owners with motions only if the oldest release allows motions.
         (None, None) => !record.enables_motions(),
         (None, Some(link)) => {
             let may_enable_motions = record.enables_motions() || old.ownership().is_none();

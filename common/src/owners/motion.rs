@@ -75,8 +75,9 @@ impl Motion {
 
     /// Returns the hash that owners sign to approve the motion in `record`.
     ///
-    /// It covers the shares also if the motion is about parameters or forks. A verifier that skips
-    /// epochs could otherwise be shown other owners beside the approvals of such a motion.
+    /// The hash covers the owners' shares even if the motion changes only parameters or forks.
+    /// Otherwise the approvals of such a motion could be attached to a record with other owners,
+    /// and mislead a verifier that skips epochs.
     pub(crate) fn hash(&self, chain: &ChainRef, record: &EpochRecord) -> Hash {
         let ownership = record.ownership.as_deref();
         let owners = ownership.map(|ownership| (ownership.shares(), ownership.fault_model()));
@@ -92,7 +93,8 @@ impl Motion {
         new: &Ownership,
         members: &[Member],
     ) -> Vec<PublicKey> {
-        // An owner's revocations do not count as its nodes, because it can revoke anybody's key.
+        // Bar only the validators of a removed owner, and not the keys that it has revoked, because
+        // an owner can revoke anybody's key.
         let is_of_removed_owner = |key: &PublicKey| {
             old.seat(key)
                 .is_some_and(|seat| new.owner(&seat.owner).is_none())
@@ -150,7 +152,7 @@ pub(super) fn check_motion(
     motion: &Motion,
 ) -> Result<(), OwnerFault> {
     let amends_governance = old.governance() == Some(motion.amends) || mutant!(MotionReplayed);
-    if !amends_governance || !old.ownership().is_some_and(|old| motion.is_for(old)) {
+    if !amends_governance || !old.ownership().is_some_and(|owners| motion.is_for(owners)) {
         return Err(OwnerFault::Governance);
     }
 
@@ -190,7 +192,8 @@ fn keeps_other_seats(old: &ValidatorSet, new: &Ownership, members: &[Member]) ->
     })
 }
 
-/// A seat without the right by which its member holds it, which differs from epoch to epoch.
+/// A seat in a form that can be compared across epochs. It omits the [`SeatEntitlement`], which
+/// differs from epoch to epoch, except for whether the seat is vacant.
 #[derive(PartialEq, Eq)]
 struct SeatHolder<'a> {
     owner: &'a OwnerName,
@@ -202,10 +205,13 @@ fn seat_holders<'a>(
     ownership: &'a Ownership,
     members: &'a [Member],
 ) -> impl Iterator<Item = SeatHolder<'a>> {
-    let seats = ownership.seats.iter().zip(members);
-    seats.map(|(seat, member)| SeatHolder {
-        owner: &seat.owner,
-        member,
-        is_vacant: seat.entitlement == SeatEntitlement::Vacant,
-    })
+    ownership
+        .seats
+        .iter()
+        .zip(members)
+        .map(|(seat, member)| SeatHolder {
+            owner: &seat.owner,
+            member,
+            is_vacant: seat.entitlement == SeatEntitlement::Vacant,
+        })
 }

@@ -180,8 +180,8 @@ pub enum ParamsWarning {
         round_execution_ms: u64,
         /// Largest gas limit that a round has time to execute.
         gas_limit_max: u64,
-        /// The same once the oldest release is 0.7, if that step would lengthen round 0. Only the
-        /// message shows it.
+        /// The largest such gas limit after raising the oldest release to 0.7, if that would
+        /// lengthen round 0. It appears in the message, but is not serialized.
         #[serde(skip)]
         gas_limit_max_with_period: Option<u64>,
     },
@@ -259,7 +259,8 @@ impl GenesisOnlyParams {
     ) -> Result<(), ParamsFault> {
         self.check_ranges(update)?;
 
-        // No release before 0.7 can read a record with this parameter, so 0.6 is its lowest value.
+        // No release before 0.7 can read a record that sets `oldest_release`. So an unset value
+        // counts as 0.6, and a new value must be higher.
         let oldest_release = before.oldest_release.unwrap_or(OldestRelease::V0_6);
         if update
             .oldest_release

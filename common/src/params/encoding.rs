@@ -52,7 +52,6 @@ impl EncodedParamsChange {
         let multiple = request.new_values.max_base_fee_multiple;
         let administrators = request.new_values.administrator_changes.clone();
         let short_signatures = request.new_values.enables_short_form_signing;
-
         let release = request.new_values.oldest_release;
 
         if let Some(contract) = request.new_values.account_rules {

@@ -17,7 +17,7 @@ const SHARED_CONDITIONS: [&str; 3] = ["seat_waits", "margin_used_up", "quorum_lo
 /// The operation by which the registry gives a seat to a spare.
 const CHANGE_VALIDATORS: &str = "change_validators";
 
-/// A node can write this much between two heartbeats, so a disk with less counts as full.
+/// A disk with less free space counts as full: a node can write this much between two heartbeats.
 const FULL_BELOW_MB: u64 = 17;
 
 /// The validators and the open proposal, as one node sees them.
@@ -134,14 +134,14 @@ impl RegistryView {
     /// Returns what a status says about the node with this key, and about its owner.
     pub fn of(status: &StatusResponse, key: &PublicKey) -> Self {
         let peer_id = key.peer_id();
-        let own = status.nodes.values().find(|node| node.peer_id == peer_id);
-        let owner = own.and_then(|node| node.owner.clone());
+        let own_node = status.nodes.values().find(|node| node.peer_id == peer_id);
+        let owner = own_node.and_then(|node| node.owner.clone());
 
-        let nodes = status.nodes.values().filter(|node| {
+        let member_nodes = status.nodes.values().filter(|node| {
             let is_sibling = owner.is_some() && node.owner == owner;
             node.peer_id == peer_id || (is_sibling && node.state != NodeState::Stopped)
         });
-        let nodes = nodes.map(|node| OwnNodeView {
+        let node_views = member_nodes.map(|node| OwnNodeView {
             node_id: node.id.clone(),
             role: node.role,
             state: node.state,
@@ -149,25 +149,33 @@ impl RegistryView {
             is_disk_full: warns_of_full_disk(status, &node.id),
             state_explanation: node.state_explanation.clone(),
         });
-        let mut owners = status.owners.iter();
-        let share = owners.find(|share| Some(&share.name) == owner.as_ref());
+
+        let share = status
+            .owners
+            .iter()
+            .find(|share| Some(&share.name) == owner.as_ref());
 
         // A refusal that does not block healing ends by itself, such as a grace period.
         let readiness = &status.healing_readiness;
         let refusal = readiness.refused_operations.get(CHANGE_VALIDATORS);
         let lasting_refusal = refusal.filter(|why| readiness.healing_blocked_by.contains(why));
 
-        let conditions = status.health_conditions.iter().flatten();
-        let shared = conditions.filter(|one| SHARED_CONDITIONS.contains(&one.code.as_str()));
+        let shared_conditions = status
+            .health_conditions
+            .iter()
+            .flatten()
+            .filter(|condition| SHARED_CONDITIONS.contains(&condition.code.as_str()));
 
         Self {
             epoch: status.epoch,
             height: status.height,
             is_halted: readiness.chain_halt.is_some(),
             spare_count: share.map_or(0, |share| share.spare_count),
-            nodes: nodes.collect(),
+            nodes: node_views.collect(),
             healing_blocked_by: lasting_refusal.map(|why| why.code.clone()),
-            warnings: shared.map(super::HealthCondition::notice).collect(),
+            warnings: shared_conditions
+                .map(super::HealthCondition::notice)
+                .collect(),
             owner,
         }
     }

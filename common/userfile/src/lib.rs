@@ -1,7 +1,8 @@
 //! The one reader for files that people save, and for values that they type.
 //!
-//! Editors and shells add what their user does not see: Notepad a byte order mark, PowerShell's `>` UTF-16, Windows CRLF. A
-//! file with any of these reads as a clean one does.
+//! Editors and shells change a file in ways that their user does not see: Notepad adds a byte order
+//! mark, PowerShell's `>` writes UTF-16, and Windows ends lines with CRLF. Such a file is read like
+//! plain UTF-8 with LF line endings.
 
 mod unmarked;
 pub mod value;
@@ -14,18 +15,22 @@ use std::{
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-/// Limit of [`read`], bytes: above any bundle of certificates, and a file that was named by mistake is refused quickly.
+/// Size limit of [`read`]. It is large enough for any bundle of certificates, and small enough that
+/// a file named by mistake is refused quickly.
 const MAX_BYTES: u64 = 16 << 20;
 
 /// Returns a reader of UTF-8 without a byte order mark. Line endings are left alone.
 pub fn decoded<R: Read>(source: R) -> impl Read {
-    decoded_by_mark(unmarked::WithMark::new(source))
+    decoded_by_mark(unmarked::WithByteOrderMark::new(source))
 }
 
-/// As [`decoded`], but only a byte order mark selects UTF-16. For passwords, whose bytes must stay those that encrypted a key.
+/// Returns a reader like [`decoded`], but assumes UTF-16 only if there is a byte order mark.
+///
+/// Use this for passwords, whose bytes must stay the same as when they encrypted a key.
 pub fn decoded_by_mark<R: Read>(source: R) -> impl Read {
+    // Pass invalid UTF-8 through, so that it causes an error later instead of becoming a
+    // replacement character in a password.
     let mut builder = DecodeReaderBytesBuilder::new();
-    // Invalid UTF-8 must be an error later, and not a replacement character in a password.
     builder.utf8_passthru(true).strip_bom(true).build(source)
 }
 
@@ -37,20 +42,21 @@ pub fn read(path: &Path) -> io::Result<String> {
     read_up_to(path, MAX_BYTES)
 }
 
-/// As [`read`], with another limit. Exceeding it is [`io::ErrorKind::FileTooLarge`].
+/// Reads a file like [`read`], with another size limit. Exceeding the limit is
+/// [`io::ErrorKind::FileTooLarge`].
 ///
 /// # Errors
 /// As [`read`].
 pub fn read_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
     let file = File::open(path)?;
-    // UTF-16 takes twice the room.
+    // The limit applies to the decoded text, which may take twice as many bytes in a UTF-16 file.
     if file.metadata()?.len() / 2 > max_bytes {
         return Err(too_large(max_bytes));
     }
     read_from(file, max_bytes)
 }
 
-/// As [`read_up_to`], from a pipe or another source.
+/// Reads text like [`read_up_to`], from a pipe or another source.
 ///
 /// # Errors
 /// As [`read`].
@@ -60,15 +66,18 @@ pub fn read_from(source: impl Read, max_bytes: u64) -> io::Result<String> {
     if source.read_to_end(&mut bytes)? as u64 > max_bytes {
         return Err(too_large(max_bytes));
     }
+
     let text = String::from_utf8(bytes).map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let line = valid.split(|byte| *byte == b'\n').count();
         let why = format!("line {line} is not UTF-8; save the file as UTF-8");
         io::Error::new(io::ErrorKind::InvalidData, why)
     })?;
-    Ok(match text.contains('\r') {
-        true => text.replace("\r\n", "\n").replace('\r', "\n"),
-        false => text,
+
+    Ok(if text.contains('\r') {
+        text.replace("\r\n", "\n").replace('\r', "\n")
+    } else {
+        text
     })
 }
 

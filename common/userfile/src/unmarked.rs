@@ -5,39 +5,42 @@ use std::{
     io::{self, Read},
 };
 
-/// Adds the byte order mark to UTF-16 that starts with two ASCII characters. Text in UTF-8 has no zero bytes.
-pub(crate) struct WithMark<R> {
-    /// The mark and the first bytes; `None` before the first read.
-    start: Option<VecDeque<u8>>,
+/// A reader that prepends a byte order mark if its source starts with two ASCII characters in
+/// UTF-16. UTF-8 text is never mistaken for that, because it has no zero bytes.
+pub(crate) struct WithByteOrderMark<R> {
+    /// The mark, if any, and the source's first bytes. It is `None` before the first read.
+    prefix: Option<VecDeque<u8>>,
     source: R,
 }
 
-impl<R> WithMark<R> {
+impl<R> WithByteOrderMark<R> {
     pub(crate) fn new(source: R) -> Self {
         Self {
-            start: None,
+            prefix: None,
             source,
         }
     }
 }
 
-impl<R: Read> Read for WithMark<R> {
+impl<R: Read> Read for WithByteOrderMark<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let start = match &mut self.start {
-            Some(start) => start,
-            unread => unread.insert(marked_start(&mut self.source)?),
+        let prefix = match &mut self.prefix {
+            Some(prefix) => prefix,
+            unread => unread.insert(read_marked_prefix(&mut self.source)?),
         };
-        start.chain(&mut self.source).read(buffer)
+        prefix.chain(&mut self.source).read(buffer)
     }
 }
 
-fn marked_start(source: impl Read) -> io::Result<VecDeque<u8>> {
-    let mut start = Vec::new();
-    source.take(4).read_to_end(&mut start)?;
-    let mark: &[u8] = match start[..] {
-        [1..0x80, 0, 1..0x80, 0] => b"\xff\xfe",
-        [0, 1..0x80, 0, 1..0x80] => b"\xfe\xff",
+/// Reads the first four bytes, and returns them behind the byte order mark that they imply, if any.
+fn read_marked_prefix(source: impl Read) -> io::Result<VecDeque<u8>> {
+    let mut first_bytes = Vec::new();
+    source.take(4).read_to_end(&mut first_bytes)?;
+
+    let mark: &[u8] = match first_bytes[..] {
+        [1..0x80, 0, 1..0x80, 0] => b"\xff\xfe", // UTF-16LE
+        [0, 1..0x80, 0, 1..0x80] => b"\xfe\xff", // UTF-16BE
         _ => b"",
     };
-    Ok([mark, &start].concat().into())
+    Ok([mark, &first_bytes].concat().into())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Parses a duration with its unit, in any letter case. `M` stays a month and `m` a minute.
 ///
 /// # Errors
-/// The parser's explanation.
+/// When the text is not a duration. The error is the parser's explanation.
 pub fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
     let text = text.trim();
     humantime::parse_duration(text).or_else(|_| humantime::parse_duration(&text.to_lowercase()))
@@ -14,7 +14,7 @@ pub fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
 /// Parses a whole number: decimal, or hexadecimal with `0x` as a genesis and JSON-RPC show it.
 ///
 /// # Errors
-/// The expected form.
+/// When the text is not such a number. The error describes the expected form.
 pub fn number(text: &str) -> Result<u64, &'static str> {
     let text = text.trim();
     let parsed = match hex_digits(text) {
@@ -29,14 +29,16 @@ pub fn hex_digits(text: &str) -> Option<&str> {
     text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))
 }
 
-/// Returns the entries of a list of URLs, addresses or keys. Commas, spaces and line ends separate them, in any number. So does
-/// the byte order mark that `$(cat FILE…)` leaves.
+/// Returns the entries of a list of URLs, addresses or keys.
+///
+/// Any number of commas, spaces and line ends separates two entries. So does a byte order mark,
+/// which `$(cat FILE…)` leaves in the text.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
     let is_separator = |c: char| c == ',' || c == '\u{feff}' || c.is_whitespace();
     text.split(is_separator).filter(|entry| !entry.is_empty())
 }
 
-/// Returns such a [`list`] in the form that libraries read.
+/// Returns the entries of a [`list`] joined by commas, which is the form that libraries read.
 pub fn comma_separated(text: &str) -> String {
     Vec::from_iter(list(text)).join(",")
 }

@@ -1,7 +1,7 @@
 //! The installed filters, bounded in number, size and idle time.
 //!
-//! Beyond a bound, the client whose filters take most loses the one that it has not polled for longest, so that nobody
-//! uses up what others need.
+//! When a limit is exceeded, the client whose filters take the most memory loses its least recently
+//! polled filter. One client therefore cannot crowd out the others.
 
 use std::{
     collections::HashMap,
@@ -13,27 +13,27 @@ type Client = Option<IpAddr>;
 
 struct Entry<T> {
     client: Client,
-    bytes: usize,
+    size_bytes: usize,
     filter: T,
-    used: Instant,
+    last_used_at: Instant,
 }
 
 /// Filters by id.
 pub(super) struct Table<T> {
     entries: HashMap<u128, Entry<T>>,
-    max: usize,
+    max_filters: usize,
     max_bytes: usize,
-    idle: Duration,
+    idle_timeout: Duration,
 }
 
 impl<T: Clone> Table<T> {
-    /// No filters, room for `max` of them and `max_bytes` in all, each kept until it was not used for `idle`.
-    pub(super) fn new(max: usize, max_bytes: usize, idle: Duration) -> Self {
+    /// Creates an empty table. A filter expires once it has not been used for `idle_timeout`.
+    pub(super) fn new(max_filters: usize, max_bytes: usize, idle_timeout: Duration) -> Self {
         Self {
             entries: HashMap::new(),
-            max,
+            max_filters,
             max_bytes,
-            idle,
+            idle_timeout,
         }
     }
 
@@ -44,47 +44,64 @@ impl<T: Clone> Table<T> {
         id: u128,
         client: Client,
         filter: T,
-        bytes: usize,
+        filter_bytes: usize,
     ) {
         self.expire(now);
+
         let entry = Entry {
             client,
-            bytes: size_of::<Entry<T>>() + bytes,
+            size_bytes: size_of::<Entry<T>>() + filter_bytes,
             filter,
-            used: now,
+            last_used_at: now,
         };
         self.entries.insert(id, entry);
-        while self.entries.len() > self.max || self.bytes().values().sum::<usize>() > self.max_bytes
-        {
-            self.remove_one();
+
+        while self.exceeds_limits() {
+            self.evict_one();
         }
     }
 
+    fn exceeds_limits(&self) -> bool {
+        self.entries.len() > self.max_filters
+            || self.bytes_by_client().values().sum::<usize>() > self.max_bytes
+    }
+
     /// Returns the bytes that the filters of each client take.
-    fn bytes(&self) -> HashMap<Client, usize> {
+    fn bytes_by_client(&self) -> HashMap<Client, usize> {
         let mut bytes = HashMap::new();
         for entry in self.entries.values() {
-            *bytes.entry(entry.client).or_default() += entry.bytes;
+            *bytes.entry(entry.client).or_default() += entry.size_bytes;
         }
         bytes
     }
 
-    /// Removes the filter that was not used for longest, of the client whose filters take most.
-    fn remove_one(&mut self) {
-        let largest = self.bytes().into_iter().max_by_key(|(_, bytes)| *bytes);
-        let Some((client, _)) = largest else { return };
-        let of_client = self.entries.iter().filter(|(_, e)| e.client == client);
-        let oldest = of_client.min_by_key(|(_, entry)| entry.used);
-        if let Some(id) = oldest.map(|(id, _)| *id) {
+    /// Evicts the least recently used filter of the client whose filters take the most memory.
+    fn evict_one(&mut self) {
+        let largest_client = self
+            .bytes_by_client()
+            .into_iter()
+            .max_by_key(|(_, bytes)| *bytes);
+        let Some((client, _)) = largest_client else {
+            return;
+        };
+
+        let least_recently_used = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.client == client)
+            .min_by_key(|(_, entry)| entry.last_used_at)
+            .map(|(id, _)| *id);
+        if let Some(id) = least_recently_used {
             self.entries.remove(&id);
         }
     }
 
-    /// The filter with this number.
+    /// Returns the filter with this id, and marks it as used.
     pub(super) fn get(&mut self, now: Instant, id: u128) -> Option<T> {
         self.expire(now);
+
         let entry = self.entries.get_mut(&id)?;
-        entry.used = now;
+        entry.last_used_at = now;
         Some(entry.filter.clone())
     }
 
@@ -95,9 +112,9 @@ impl<T: Clone> Table<T> {
     }
 
     fn expire(&mut self, now: Instant) {
-        let idle = self.idle;
+        let idle_timeout = self.idle_timeout;
         self.entries
-            .retain(|_, entry| now.saturating_duration_since(entry.used) < idle);
+            .retain(|_, entry| now.saturating_duration_since(entry.last_used_at) < idle_timeout);
     }
 }
 

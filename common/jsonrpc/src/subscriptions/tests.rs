@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_same_events_have_the_same_number_but_once_a_connection() {
+fn a_topic_has_the_same_id_on_all_connections_and_a_new_id_when_repeated() {
     let (one, two) = (Subscriber::default(), Subscriber::default());
     let add = |subscriber: &Subscriber| subscriber.add(&[7], &Topic::NewHeads);
     let first = add(&one).unwrap();

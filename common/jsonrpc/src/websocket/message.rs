@@ -8,7 +8,8 @@ use futures::{
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-/// Longest frame that tungstenite, and hence alloy, accepts by default. Its messages may be four times as long.
+/// Longest frame that tungstenite, and hence alloy, accepts by default. A message of several frames
+/// may be four times as long.
 const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// The answer to a client's message.
@@ -36,6 +37,9 @@ impl Message {
             }
             Self::Streamed(parts) => parts,
         };
+
+        // Send each part as a fragment. The last part is not known in advance, so an empty fragment
+        // ends the message.
         let mut position = TextPart::First;
         while let Some(part) = parts.next().await.transpose()? {
             out.write_all(&part_head(part.len(), position)).await?;

@@ -22,11 +22,12 @@ use crate::{
 
 /// Pause before a block that could not be read is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval of the check for `syncing`. A server that is cut off gets no block that would cause one.
+/// Interval at which `syncing` subscriptions check the sync state. They need a timer, because a
+/// server that is cut off gets no new block that would trigger the check.
 const SYNC_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Consecutive refusals after which the connection is closed: a busy node has 5 s.
+/// Consecutive refusals after which the connection is closed. This gives a busy node 5 s.
 const MAX_REFUSALS: u32 = 20;
-/// Notifications of transactions before answers get their turn.
+/// Number of transaction notifications in a row after which answers get their turn.
 const MAX_TRANSACTIONS_AT_ONCE: usize = 256;
 
 /// Why there may be something to publish.
@@ -43,23 +44,24 @@ pub(super) struct Publisher<'a, S: EventSource> {
     budget: &'a Arc<AnswerBudget>,
     max_lag: u64,
     subscriptions: Vec<Subscription>,
-    /// Held only while needed, like `transactions`: the gateway polls nodes for them.
-    heads: Option<BoxStream<'static, ()>>,
-    transactions: Option<Receiver<S::Transaction>>,
-    /// The highest head so far.
-    head: u64,
+    /// Held only while a subscription needs it, like `pool_transactions`, because the gateway polls
+    /// nodes for both.
+    head_changes: Option<BoxStream<'static, ()>>,
+    pool_transactions: Option<Receiver<S::Transaction>>,
+    /// The height of the head at the last check. A lower head means that blocks were lost.
+    last_seen_height: u64,
     /// When blocks are read next, regardless of new heads.
-    due: Option<Instant>,
-    refusals: u32,
+    next_read_at: Option<Instant>,
+    consecutive_refusals: u32,
     was_syncing: bool,
     sync_checked_at: Instant,
 }
 
-fn is_of_pool(subscription: &Subscription) -> bool {
+fn is_pool_subscription(subscription: &Subscription) -> bool {
     matches!(subscription.topic, Topic::Transactions { .. })
 }
 
-fn is_of_sync(subscription: &Subscription) -> bool {
+fn is_sync_subscription(subscription: &Subscription) -> bool {
     matches!(subscription.topic, Topic::Syncing)
 }
 
@@ -85,11 +87,11 @@ impl<'a, S: EventSource> Publisher<'a, S> {
             budget,
             max_lag,
             subscriptions: Vec::new(),
-            heads: None,
-            transactions: None,
-            head: 0,
-            due: None,
-            refusals: 0,
+            head_changes: None,
+            pool_transactions: None,
+            last_seen_height: 0,
+            next_read_at: None,
+            consecutive_refusals: 0,
             was_syncing: false,
             sync_checked_at: Instant::now(),
         }
@@ -104,37 +106,49 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         for new in opened {
             // A message may end a subscription and open it again, with the same id.
             self.subscriptions.retain(|old| old.id != new.id);
-            self.was_syncing &= !is_of_sync(&new);
+
+            // A new `syncing` subscription must learn of a sync that is already in progress.
+            if is_sync_subscription(&new) {
+                self.was_syncing = false;
+            }
             self.subscriptions.push(new);
-            // Blocks may have come since the call, or the client resumes from an earlier one.
-            self.due = Some(Instant::now());
+
+            // Read at once: blocks may have arrived since the call, or the client may resume from
+            // an earlier block.
+            self.next_read_at = Some(Instant::now());
         }
-        self.subscriptions.retain(|s| self.subscriber.has(s.id));
-        if self.subscriptions.iter().all(is_of_pool) {
-            (self.heads, self.due, self.head) = (None, None, 0);
-        } else if self.heads.is_none() {
-            self.heads = Some(self.source.head_changes().fuse().boxed());
+        self.subscriptions
+            .retain(|subscription| self.subscriber.has(subscription.id));
+
+        // Follow the head and the pool only while a subscription needs them.
+        if self.subscriptions.iter().all(is_pool_subscription) {
+            self.head_changes = None;
+            self.next_read_at = None;
+            self.last_seen_height = 0;
+        } else if self.head_changes.is_none() {
+            self.head_changes = Some(self.source.head_changes().fuse().boxed());
         }
-        if !self.subscriptions.iter().any(is_of_pool) {
-            self.transactions = None;
-        } else if self.transactions.is_none() {
-            self.transactions = Some(self.source.transactions().await);
+
+        if !self.subscriptions.iter().any(is_pool_subscription) {
+            self.pool_transactions = None;
+        } else if self.pool_transactions.is_none() {
+            self.pool_transactions = Some(self.source.transactions().await);
         }
     }
 
     /// Waits for something to publish. Cancel-safe.
     pub(super) async fn wait(&mut self) -> Wakeup<S::Transaction> {
-        let reports_sync = self.subscriptions.iter().any(is_of_sync);
+        let reports_sync = self.subscriptions.iter().any(is_sync_subscription);
         let next_sync_check = self.sync_checked_at + SYNC_CHECK_INTERVAL;
 
         let blocks = async {
-            let Some(due) = self.due else {
-                return self.heads.as_mut()?.next().await;
+            let Some(next_read_at) = self.next_read_at else {
+                return self.head_changes.as_mut()?.next().await;
             };
-            sleep_until(due).await;
+            sleep_until(next_read_at).await;
             Some(())
         };
-        let transaction = async { Some(self.transactions.as_mut()?.recv().await) };
+        let transaction = async { Some(self.pool_transactions.as_mut()?.recv().await) };
         tokio::select! {
             Some(()) = blocks => Wakeup::Blocks,
             Some(next) = transaction => Wakeup::Transaction(next),
@@ -143,12 +157,15 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         }
     }
 
+    /// Writes the notifications that are due after a wakeup.
     pub(super) async fn publish(
         &mut self,
         wakeup: Wakeup<S::Transaction>,
         out: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), Stop> {
+        // Drop the subscriptions that the client has ended in the meantime.
         self.update(Vec::new()).await;
+
         match wakeup {
             Wakeup::Blocks => {
                 self.publish_sync(out).await?;
@@ -158,30 +175,45 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         }
     }
 
-    /// Returns the lowest block that a subscription still has to report.
+    /// Returns the lowest block up to the head that a subscription still has to report.
+    ///
+    /// Ends the connection if the head has moved back, or if the client lags too far.
     fn next_block(&mut self) -> Result<Option<u64>, End> {
         let head = self.source.head().height();
-        if head < std::mem::replace(&mut self.head, head) {
+        let previous_head = std::mem::replace(&mut self.last_seen_height, head);
+        if head < previous_head {
             let reason = format!("blocks were lost: the chain continues from block {head}");
             return Err(End::new(CloseCode::Restart, reason));
         }
-        let of_blocks = self.subscriptions.iter().filter(|s| s.topic.is_of_blocks());
-        let next = of_blocks.map(|s| s.next).min().filter(|next| *next <= head);
-        let (behind, most) = (head - next.unwrap_or(head), self.max_lag);
-        if behind > most {
-            let reason = format!("too slow: {behind} blocks behind, {most} are allowed");
+
+        let next_height = self
+            .subscriptions
+            .iter()
+            .filter(|subscription| subscription.topic.reads_blocks())
+            .map(|subscription| subscription.next_height)
+            .min()
+            .filter(|height| *height <= head);
+
+        let lag = head - next_height.unwrap_or(head);
+        let max_lag = self.max_lag;
+        if lag > max_lag {
+            let reason = format!("too slow: {lag} blocks behind, {max_lag} are allowed");
             return Err(End::new(CloseCode::Policy, reason));
         }
-        Ok(next)
+        Ok(next_height)
     }
 
+    /// Reports blocks in order of height, until every subscription has reached the head.
     async fn publish_blocks(&mut self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
-        self.due = None;
-        while let Some(next) = self.next_block()? {
+        self.next_read_at = None;
+
+        while let Some(height) = self.next_block()? {
             for subscription in &mut self.subscriptions {
-                if !subscription.topic.is_of_blocks() || subscription.next != next {
+                if !subscription.topic.reads_blocks() || subscription.next_height != height {
                     continue;
                 }
+
+                // The client may have unsubscribed while earlier notifications were written.
                 if self.subscriber.has(subscription.id) {
                     match self
                         .feed
@@ -192,41 +224,49 @@ impl<'a, S: EventSource> Publisher<'a, S> {
                         Err(error) => return self.retry_later(error),
                     }
                 }
-                self.refusals = 0;
-                (subscription.next, subscription.after_log) = (next + 1, None);
+
+                self.consecutive_refusals = 0;
+                subscription.next_height = height + 1;
+                subscription.after_log_index = None;
             }
             out.flush().await?;
         }
         Ok(())
     }
 
+    /// Schedules another attempt to read a block, or ends the connection after too many refusals.
     fn retry_later(&mut self, error: EventError) -> Result<(), Stop> {
         if let EventError::Refused(error) = error {
-            self.refusals += 1;
-            if self.refusals > MAX_REFUSALS {
+            self.consecutive_refusals += 1;
+            if self.consecutive_refusals > MAX_REFUSALS {
                 return Err(error.into());
             }
         }
-        self.due = Some(Instant::now() + RETRY_INTERVAL);
+
+        self.next_read_at = Some(Instant::now() + RETRY_INTERVAL);
         Ok(())
     }
 
     /// Reports that a sync started or ended.
     async fn publish_sync(&mut self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
-        if !self.subscriptions.iter().any(is_of_sync) {
+        if !self.subscriptions.iter().any(is_sync_subscription) {
             return Ok(());
         }
+
         self.sync_checked_at = Instant::now();
         let progress = self.source.sync_progress();
-        if std::mem::replace(&mut self.was_syncing, progress.is_some()) == progress.is_some() {
+        let is_syncing = progress.is_some();
+        if is_syncing == self.was_syncing {
             return Ok(());
         }
+        self.was_syncing = is_syncing;
+
         let state = progress.map_or(
             json!(false),
             |status| json!({ "syncing": true, "status": status }),
         );
         for subscription in &self.subscriptions {
-            if is_of_sync(subscription) {
+            if is_sync_subscription(subscription) {
                 let mut frames = Notifier::new(subscription.id, AnswerBuffer::reply(self.budget));
                 frames.push(&state)?;
                 write(&frames.into_parts(), out).await?;
@@ -235,13 +275,13 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         Ok(())
     }
 
-    /// Reports a transaction, and those that wait behind it.
+    /// Reports the transaction `next`, and further transactions that are already queued.
     async fn publish_transactions(
         &mut self,
         mut next: Result<S::Transaction, RecvError>,
         out: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), Stop> {
-        let mut written = 0;
+        let mut notification_count = 0;
         loop {
             let tx = next.map_err(|error| match error {
                 RecvError::Lagged(missed) => {
@@ -250,18 +290,22 @@ impl<'a, S: EventSource> Publisher<'a, S> {
                 }
                 RecvError::Closed => Stop::Broken,
             })?;
+
             for subscription in &self.subscriptions {
                 if let Topic::Transactions { full } = subscription.topic {
                     let mut frames =
                         Notifier::new(subscription.id, AnswerBuffer::reply(self.budget));
                     S::notify_transaction(&tx, full, &mut frames)?;
                     write(&frames.into_parts(), out).await?;
-                    written += 1;
+                    notification_count += 1;
                 }
             }
-            next = match &mut self.transactions {
-                Some(more) if written < MAX_TRANSACTIONS_AT_ONCE && !more.is_empty() => {
-                    more.recv().await
+
+            next = match &mut self.pool_transactions {
+                Some(receiver)
+                    if notification_count < MAX_TRANSACTIONS_AT_ONCE && !receiver.is_empty() =>
+                {
+                    receiver.recv().await
                 }
                 _ => return Ok(()),
             };

@@ -30,7 +30,7 @@ fn a_transaction_is_followed_into_its_block() {
 }
 
 #[test]
-fn the_hash_decides_and_the_rest_is_free() {
+fn the_transaction_hash_decides_what_is_sampled() {
     let now = Instant::now();
     let transaction = |place: u8| {
         let mut hash = [0xff; 32];
@@ -52,19 +52,19 @@ fn the_hash_decides_and_the_rest_is_free() {
 }
 
 #[test]
-fn what_nobody_takes_is_dropped_and_counted() {
+fn spans_beyond_the_queue_limit_are_dropped_and_counted() {
     let spans = Spans::new(1.0);
-    for _ in 0..MAX_WAITING + 5 {
+    for _ in 0..MAX_QUEUED_SPANS + 5 {
         spans.add([0; 32], Stage::Rpc, Instant::now());
     }
     assert_eq!(spans.dropped(), 5);
     assert_eq!(spans.take(10).len(), 10);
-    assert_eq!(spans.take(usize::MAX).len(), MAX_WAITING - 10);
-    for number in 0..=MAX_ARRIVED {
+    assert_eq!(spans.take(usize::MAX).len(), MAX_QUEUED_SPANS - 10);
+    for number in 0..=MAX_POOL_ARRIVALS {
         let mut transaction = [0; 32];
         transaction[..8].copy_from_slice(&number.to_be_bytes());
         spans.pooled(transaction);
     }
     let inner = spans.inner.as_ref().unwrap();
-    assert_eq!(inner.arrived.lock().len(), MAX_ARRIVED);
+    assert_eq!(inner.pool_arrivals.lock().len(), MAX_POOL_ARRIVALS);
 }

@@ -1,7 +1,7 @@
 //! The hash of a header, under each engine's rule.
 //!
 //! A BFT engine collects signatures on a block's hash and then stores them in the block's
-//! `extraData`, so it hashes the header without them. Each engine leaves out other parts:
+//! `extraData`, so it hashes the header without them. The engines differ in what they omit:
 //!
 //! | Rule | `extraData` | Hashed as | Source |
 //! |---|---|---|---|
@@ -16,16 +16,16 @@ use alloy_primitives::{Address, B64, B256, Bloom, Bytes, Signature, U64, U256};
 use alloy_rlp::{EMPTY_LIST_CODE, EMPTY_STRING_CODE, PayloadView};
 use serde::{Deserialize, Serialize};
 
-/// Bytes with which `extraData` begins under IBFT.
+/// The length of the vanity data at the start of `extraData` under IBFT.
 const VANITY_BYTES: usize = 32;
 
-/// Bytes with which `extraData` ends under Clique.
+/// The length of the seal at the end of `extraData` under Clique.
 const SEAL_BYTES: usize = 65;
 
 const NO_SEALS: &[u8] = &[EMPTY_LIST_CODE];
 const ROUND_ZERO: &[u8] = &[EMPTY_STRING_CODE];
 
-/// How the fields of a header give its hash. The names are a part of the format of a copy.
+/// How a header's hash is computed from its fields. The variants' names are stored in a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HashRule {
@@ -41,7 +41,7 @@ pub(crate) enum HashRule {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct HeaderFields {
-    /// `None` in a chunk, where it is the hash of the line before.
+    /// `None` in all but the first line of a chunk. It is recomputed from the preceding line.
     pub(crate) parent_hash: Option<B256>,
     pub(super) number: U64,
     pub(super) sha3_uncles: B256,
@@ -71,8 +71,11 @@ impl HeaderFields {
     pub(super) fn rule_for(&self, hash: B256) -> Option<HashRule> {
         use HashRule::{CliqueWithSigner, Ibft, Ibft2, Plain, Qbft};
 
-        let mut rules = [Qbft, Ibft, Plain, Ibft2, CliqueWithSigner].into_iter();
-        let rule = rules.find(|rule| self.hash(*rule) == Some(hash))?;
+        let rule = [Qbft, Ibft, Plain, Ibft2, CliqueWithSigner]
+            .into_iter()
+            .find(|rule| self.hash(*rule) == Some(hash))?;
+
+        // Under `CliqueWithSigner` the hash does not cover `miner`, so check it against the seal.
         let is_miner_proven = rule != CliqueWithSigner || self.clique_signer() == Some(self.miner);
         is_miner_proven.then_some(rule)
     }
@@ -138,7 +141,8 @@ impl HeaderFields {
     }
 }
 
-/// Returns the encoded items of bytes that are one RLP list of `N` items.
+/// Splits an RLP list into its encoded items. Returns `None` unless `bytes` is exactly one list of
+/// `N` items.
 fn list_items<const N: usize>(mut bytes: &[u8]) -> Option<[&[u8]; N]> {
     match alloy_rlp::Header::decode_raw(&mut bytes).ok()? {
         PayloadView::List(items) if bytes.is_empty() => items.try_into().ok(),

@@ -7,7 +7,7 @@ use alloy_rlp::Encodable;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Place, ProofFault, encode_typed, transaction::ProvenTransaction};
+use super::{ActualPosition, ProofFault, encode_typed, transaction::ProvenTransaction};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,9 +42,9 @@ struct LogFields {
 
 impl ReceiptFields {
     fn encode(&self, kind: u8) -> Vec<u8> {
-        let log =
+        let to_log =
             |log: &LogFields| Log::new_unchecked(log.address, log.topics.clone(), log.data.clone());
-        let logs: Vec<Log> = self.logs.iter().map(log).collect();
+        let logs: Vec<Log> = self.logs.iter().map(to_log).collect();
         let root = self.root.unwrap_or_default();
         let outcome: &dyn Encodable = match &self.status {
             Some(status) => status,
@@ -56,31 +56,37 @@ impl ReceiptFields {
     }
 
     /// Checks the fields that follow from the transaction, and from the gas used before it.
-    fn check(&self, tx: &ProvenTransaction, gas_before: U64, at: Place) -> Result<(), ProofFault> {
-        at.require("transactionHash", self.transaction_hash == tx.hash)?;
-        at.compare("type", self.kind, U8::from(tx.kind))?;
-        at.compare("from", self.from, tx.from)?;
+    fn check(
+        &self,
+        tx: &ProvenTransaction,
+        gas_used_before: U64,
+        position: ActualPosition,
+    ) -> Result<(), ProofFault> {
+        position.require("transactionHash", self.transaction_hash == tx.hash)?;
+        position.compare("type", self.kind, U8::from(tx.kind))?;
+        position.compare("from", self.from, tx.from)?;
+
         // Early releases of Besu have neither `from` nor `to`.
         let has_no_parties = self.from.is_none() && self.to.is_none();
-        at.require("to", has_no_parties || self.to == tx.to)?;
+        position.require("to", has_no_parties || self.to == tx.to)?;
 
-        let gas_used = self.cumulative_gas_used.checked_sub(gas_before);
-        at.require("gasUsed", gas_used == Some(self.gas_used))?;
+        let gas_used = self.cumulative_gas_used.checked_sub(gas_used_before);
+        position.require("gasUsed", gas_used == Some(self.gas_used))?;
         let price = tx.effective_gas_price;
-        at.compare("effectiveGasPrice", self.effective_gas_price, price)?;
+        position.compare("effectiveGasPrice", self.effective_gas_price, price)?;
 
         // Clients differ in whether a creation that failed has an address.
-        let created = tx.to.is_none().then(|| tx.from.create(tx.nonce));
+        let created_address = tx.to.is_none().then(|| tx.from.create(tx.nonce));
         let has_failed = self.status == Some(U64::ZERO);
         let is_omitted = has_failed && self.contract_address.is_none();
-        at.require(
+        position.require(
             "contractAddress",
-            is_omitted || self.contract_address == created,
+            is_omitted || self.contract_address == created_address,
         )?;
 
         for log in &self.logs {
-            at.compare("logs.transactionHash", log.transaction_hash, tx.hash)?;
-            at.compare("logs.removed", log.removed, false)?;
+            position.compare("logs.transactionHash", log.transaction_hash, tx.hash)?;
+            position.compare("logs.removed", log.removed, false)?;
         }
         Ok(())
     }
@@ -90,11 +96,11 @@ impl ReceiptFields {
 /// and the hashes of the addresses and topics in their logs.
 ///
 /// Two things are corrected in place: a private receipt becomes the public one, and logs are
-/// numbered through the block.
+/// numbered consecutively across the block.
 pub(super) fn check_all(
     receipts: &mut [Value],
     transactions: &[ProvenTransaction],
-    first: Place,
+    first_position: ActualPosition,
 ) -> Result<(Vec<Vec<u8>>, BTreeSet<B256>), ProofFault> {
     if receipts.len() != transactions.len() {
         return Err(ProofFault::Root("receipts"));
@@ -102,45 +108,51 @@ pub(super) fn check_all(
 
     let mut encoded = Vec::new();
     let mut log_keys = BTreeSet::new();
-    let mut gas_before = U64::ZERO;
+    let mut gas_used_before = U64::ZERO;
     let mut logs_before = 0;
     let mut has_dropped_logs = false;
 
     for (index, (json, tx)) in receipts.iter_mut().zip(transactions).enumerate() {
-        let place = Place { index, ..first };
+        let position = ActualPosition {
+            index,
+            ..first_position
+        };
         if tx.is_private {
             has_dropped_logs |= make_public(json);
         }
         let receipt = ReceiptFields::deserialize(&*json)?;
-        receipt.check(tx, gas_before, place)?;
-        place.check_position(json)?;
+        receipt.check(tx, gas_used_before, position)?;
+        position.check_position(json)?;
 
         let logs = json.get_mut("logs").and_then(Value::as_array_mut);
         let logs = logs.into_iter().flatten().zip(&receipt.logs);
-        for (in_receipt, (json, log)) in logs.enumerate() {
-            place.check_position(json)?;
+        for (index_in_receipt, (json, log)) in logs.enumerate() {
+            position.check_position(json)?;
             log_keys.insert(keccak256(log.address));
             log_keys.extend(log.topics.iter().map(keccak256));
 
-            // Older releases of Besu count within the receipt here, but not in `eth_getLogs`.
-            let in_block = U64::from(logs_before + in_receipt);
-            let is_known = [in_block, U64::from(in_receipt)].contains(&log.log_index);
-            place.require("logs.logIndex", is_known || has_dropped_logs)?;
+            // In a receipt, older releases of Besu number the logs from the start of the receipt,
+            // although their `eth_getLogs` numbers them across the block. Accept both, and store
+            // the index in the block.
+            let index_in_block = U64::from(logs_before + index_in_receipt);
+            let is_index_valid =
+                [index_in_block, U64::from(index_in_receipt)].contains(&log.log_index);
+            position.require("logs.logIndex", is_index_valid || has_dropped_logs)?;
             if let Some(stated) = json.get_mut("logIndex") {
-                *stated = json!(in_block);
+                *stated = json!(index_in_block);
             }
         }
 
         encoded.push(receipt.encode(tx.kind));
-        gas_before = receipt.cumulative_gas_used;
+        gas_used_before = receipt.cumulative_gas_used;
         logs_before += receipt.logs.len();
     }
     Ok((encoded, log_keys))
 }
 
 /// Turns the receipt of a private transaction into the one that the header's root covers: a success
-/// without logs. A party's node shows the private outcome, which other clients must not get.
-/// Returns whether there were logs.
+/// without logs. The node of a party to the transaction shows the private outcome, which other
+/// clients must not get. Returns whether any logs were dropped.
 fn make_public(receipt: &mut Value) -> bool {
     let Some(fields) = receipt.as_object_mut() else {
         return false;

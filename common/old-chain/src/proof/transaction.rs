@@ -7,10 +7,11 @@ use alloy_rlp::Encodable;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Place, ProofFault, encode_typed};
+use super::{ActualPosition, ProofFault, encode_typed};
 
-/// The lowest `v` of a signature without a chain ID, and of one with (EIP-155).
+/// The lowest `v` of a signature without a chain ID.
 const UNPROTECTED_V: u64 = 27;
+/// The lowest `v` of a signature with a chain ID (EIP-155).
 const PROTECTED_V: u64 = 35;
 
 /// The values of `v` by which GoQuorum marks a private transaction, which has no chain ID.
@@ -80,6 +81,7 @@ impl TransactionFields {
         let blob_hashes = self.blob_versioned_hashes.clone().unwrap_or_default();
         let authorizations = self.authorization_list.clone().unwrap_or_default();
 
+        // Every type has the fields of the call. The types differ in what comes before and after.
         let call: [&dyn Encodable; 4] = [&self.gas, &to, &self.value, &self.input];
         let dynamic_fees: [&dyn Encodable; 4] = [&chain_id, &self.nonce, &tip, &fee_cap];
         let (before, after): (&[&dyn Encodable], &[&dyn Encodable]) = match self.kind() {
@@ -91,9 +93,11 @@ impl TransactionFields {
             other => return Err(ProofFault::TransactionType(other)),
         };
 
-        let fields = before.iter().copied().chain(call);
-        let fields = fields.chain(after.iter().copied());
-        let fields: Vec<&dyn Encodable> = fields
+        let fields: Vec<&dyn Encodable> = before
+            .iter()
+            .copied()
+            .chain(call)
+            .chain(after.iter().copied())
             .chain(suffix.iter().map(|field| *field as &dyn Encodable))
             .collect();
         Ok(encode_typed(self.kind(), &fields))
@@ -112,7 +116,8 @@ impl TransactionFields {
         (self.kind() == 0).then_some(above_base >> 1)
     }
 
-    /// Returns whether `from` has signed the transaction, for this chain ID if it is a legacy one.
+    /// Returns whether `from` has signed the transaction. Pass `chain_id` only for a legacy
+    /// transaction, whose signed payload then includes it (EIP-155).
     fn is_signed_for(&self, chain_id: Option<U256>) -> Result<bool, ProofFault> {
         let signed = match chain_id {
             Some(chain_id) => self.encode_with(&[&chain_id, &0_u8, &0_u8])?,
@@ -148,20 +153,24 @@ pub(super) struct ProvenTransaction {
 }
 
 impl ProvenTransaction {
-    pub(super) fn new(json: &Value, place: Place, base_fee: u64) -> Result<Self, ProofFault> {
+    pub(super) fn new(
+        json: &Value,
+        position: ActualPosition,
+        base_fee: u64,
+    ) -> Result<Self, ProofFault> {
         let fields = TransactionFields::deserialize(json)?;
         let raw = fields.encode()?;
-        place.require("hash", keccak256(&raw) == fields.hash)?;
-        place.check_position(json)?;
+        position.require("hash", keccak256(&raw) == fields.hash)?;
+        position.check_position(json)?;
 
         let is_private = fields.has_private_mark() && fields.is_signed_for(None)?;
         let is_signed = is_private || fields.is_signed_for(fields.legacy_chain_id())?;
-        place.require("from", is_signed)?;
+        position.require("from", is_signed)?;
 
-        // Some releases show the fee cap in place of the price that was paid.
+        // Some client releases show the fee cap as `gasPrice`, instead of the price that was paid.
         let effective_gas_price = fields.effective_gas_price(base_fee);
         if fields.gas_price != fields.max_fee_per_gas {
-            place.compare("gasPrice", fields.gas_price, effective_gas_price)?;
+            position.compare("gasPrice", fields.gas_price, effective_gas_price)?;
         }
 
         Ok(Self {
@@ -180,7 +189,7 @@ impl ProvenTransaction {
 /// Returns the signed bytes of a result of `eth_getTransactionByHash`.
 ///
 /// # Errors
-/// When it is no transaction of a known type.
+/// When the JSON is not a transaction of a known type.
 pub fn raw_transaction(json: &str) -> Result<Bytes, ProofFault> {
     let fields: TransactionFields = serde_json::from_str(json)?;
     fields.encode().map(Bytes::from)

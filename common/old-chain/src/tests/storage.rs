@@ -194,7 +194,7 @@ fn an_interrupted_writer_loses_only_what_it_had_not_committed() {
 }
 
 #[test]
-fn a_writer_touches_no_file_of_others() {
+fn a_writer_leaves_unrelated_files_alone() {
     let directory = tempfile::tempdir().unwrap();
     let blocks = grow(&mut SampleChain::default(), 4, 2);
     write(directory.path(), &blocks[..2]);

@@ -32,7 +32,7 @@ fn in_file(authority: &Authority) -> Trust {
 }
 
 #[tokio::test]
-async fn a_server_is_believed_by_its_name_and_its_authority() {
+async fn a_server_is_trusted_by_its_name_and_its_ca() {
     let authority = Authority::new();
     let trust = in_file(&authority);
     let server = Running::start(&authority, "127.0.0.1", FAR);
@@ -52,7 +52,7 @@ async fn a_server_is_believed_by_its_name_and_its_authority() {
 }
 
 #[tokio::test]
-async fn a_registry_is_believed_by_the_hash_of_its_authority_whatever_its_address() {
+async fn a_registry_is_trusted_by_the_hash_of_its_ca_whatever_its_address() {
     let authority = Authority::new();
     let hash = |authority: &Authority| -> [u8; 32] {
         Sha256::digest(authority.key.public_key_der()).into()

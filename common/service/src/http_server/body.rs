@@ -1,7 +1,8 @@
-//! Request bodies in memory: each has a maximum size and a deadline, all together have a budget.
+//! Reads request bodies into memory. Each body has a maximum size and a deadline, and all bodies
+//! share one memory budget.
 //!
-//! The bytes of a body beyond its free bytes are taken out of the budget when they arrive, and returned when the body
-//! is dropped.
+//! The first bytes of each body are free. Further bytes are charged to the budget as they arrive,
+//! and are returned when the body is dropped.
 
 #[cfg(test)]
 mod tests;
@@ -17,7 +18,7 @@ use tokio::{
 
 use super::connections::{Connection, ReadingBody};
 
-/// Unit of the budget, bytes.
+/// The bytes that one permit of the budget's semaphore stands for.
 const UNIT_BYTES: usize = 1 << 10;
 
 /// A body that has arrived completely, and its share of the budget.
@@ -41,17 +42,18 @@ impl AsRef<[u8]> for Body {
     }
 }
 
-/// A body that is arriving.
+/// A body that has not arrived completely yet.
 #[derive(Debug)]
 pub struct Arriving {
     body: Body,
-    /// Bytes that the permits cover, and the free ones.
-    paid: usize,
-    reading: Option<ReadingBody>,
+    /// The free bytes plus the bytes that the body's permits cover.
+    covered_bytes: usize,
+    /// Set once the body draws on the budget, which lets other bodies evict its connection.
+    reading_guard: Option<ReadingBody>,
 }
 
 impl Arriving {
-    /// Returns the bytes so far.
+    /// Returns the number of bytes received so far.
     pub fn len(&self) -> usize {
         self.body.bytes.len()
     }
@@ -61,7 +63,7 @@ impl Arriving {
         self.body.bytes.is_empty()
     }
 
-    /// Returns the body, which is complete.
+    /// Returns the body. Call this once all of it has arrived.
     pub fn complete(self) -> Body {
         self.body
     }
@@ -87,27 +89,27 @@ pub enum BodyError {
     NoBytesLeft,
 }
 
-/// Bytes that the bodies of all requests may take together.
+/// The memory that the bodies of all requests may use together.
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
-    units: Arc<Semaphore>,
-    free_bytes: usize,
+    available_units: Arc<Semaphore>,
+    free_bytes_per_body: usize,
     eviction_timeout: Option<Duration>,
 }
 
 impl BodyBudget {
-    /// Creates a budget of `max_bytes`, of which the first `free_bytes` of each body take nothing. A body for which
-    /// no bytes are left is refused.
+    /// Creates a budget of `max_bytes`. The first `free_bytes` of each body are not charged to it.
+    /// A body for which no bytes are left is refused.
     pub fn new(max_bytes: usize, free_bytes: usize) -> Self {
         Self {
-            units: Arc::new(Semaphore::new(max_bytes / UNIT_BYTES)),
-            free_bytes,
+            available_units: Arc::new(Semaphore::new(max_bytes / UNIT_BYTES)),
+            free_bytes_per_body: free_bytes,
             eviction_timeout: None,
         }
     }
 
-    /// When no bytes are left, closes the connection whose body has been arriving longest, and waits up to `timeout`
-    /// for its bytes.
+    /// Enables eviction: when no bytes are left, the budget closes the connection whose body has
+    /// been arriving longest, and waits up to `timeout` for bytes to be returned.
     #[must_use]
     pub fn evicting(self, timeout: Duration) -> Self {
         Self {
@@ -116,7 +118,8 @@ impl BodyBudget {
         }
     }
 
-    /// Reads a body of at most `max_bytes` to its end. A body that announces more is not read at all.
+    /// Reads a body of at most `max_bytes` to its end. A body that announces more is not read at
+    /// all.
     ///
     /// # Errors
     /// When the body is too large, late or broken, or the budget has no bytes left for it.
@@ -127,10 +130,11 @@ impl BodyBudget {
         deadline: Instant,
         connection: Option<&Connection>,
     ) -> Result<Body, BodyError> {
-        let announced = body.size_hint().lower();
-        if usize::try_from(announced).is_ok_and(|length| length > max_bytes) {
+        let announced_bytes = body.size_hint().lower();
+        if usize::try_from(announced_bytes).is_ok_and(|length| length > max_bytes) {
             return Err(BodyError::TooLarge { max_bytes });
         }
+
         let mut arriving = self.begin();
         while let Some(data) = next_data(body, deadline).await? {
             self.add(&mut arriving, &data, max_bytes, connection)
@@ -143,8 +147,8 @@ impl BodyBudget {
     pub fn begin(&self) -> Arriving {
         Arriving {
             body: Body::default(),
-            paid: self.free_bytes,
-            reading: None,
+            covered_bytes: self.free_bytes_per_body,
+            reading_guard: None,
         }
     }
 
@@ -163,36 +167,43 @@ impl BodyBudget {
         if length > max_bytes {
             return Err(BodyError::TooLarge { max_bytes });
         }
-        if length > arriving.paid {
-            if arriving.reading.is_none() {
-                arriving.reading = connection.map(Connection::reading_body);
+
+        if length > arriving.covered_bytes {
+            if arriving.reading_guard.is_none() {
+                arriving.reading_guard = connection.map(Connection::reading_body);
             }
+
             // The buffer may grow to twice its contents, so twice the length is charged.
-            let permit = self.take(2 * length - arriving.paid, connection).await?;
+            let missing_bytes = 2 * length - arriving.covered_bytes;
+            let permit = self.reserve(missing_bytes, connection).await?;
             arriving.body._permits.push(permit);
-            arriving.paid = 2 * length;
+            arriving.covered_bytes = 2 * length;
         }
+
         arriving.body.bytes.extend_from_slice(data);
         Ok(())
     }
 
-    async fn take(
+    /// Takes `bytes` out of the budget, evicting the slowest other body if necessary and enabled.
+    async fn reserve(
         &self,
         bytes: usize,
         connection: Option<&Connection>,
     ) -> Result<OwnedSemaphorePermit, BodyError> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
-        if let Ok(permit) = Arc::clone(&self.units).try_acquire_many_owned(units) {
+        if let Ok(permit) = Arc::clone(&self.available_units).try_acquire_many_owned(units) {
             return Ok(permit);
         }
+
         let Some(eviction_timeout) = self.eviction_timeout else {
             return Err(BodyError::NoBytesLeft);
         };
         if let Some(connection) = connection {
             connection.close_slowest_body();
         }
-        let later = Arc::clone(&self.units).acquire_many_owned(units);
-        match timeout(eviction_timeout, later).await {
+
+        let acquire = Arc::clone(&self.available_units).acquire_many_owned(units);
+        match timeout(eviction_timeout, acquire).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) | Err(_) => Err(BodyError::NoBytesLeft),
         }
@@ -210,7 +221,7 @@ async fn next_data(
             Ok(None) => return Ok(None),
             Ok(Some(Err(error))) => return Err(BodyError::Broken(error)),
             Ok(Some(Ok(frame))) => {
-                // Any other frame is a trailer, which nobody reads.
+                // A frame without data holds trailers, which no handler reads.
                 if let Ok(data) = frame.into_data() {
                     return Ok(Some(data));
                 }

@@ -1,12 +1,18 @@
 //! Open connections: a bounded table in which an idle connection makes room for a new one.
 //!
-//! There are three kinds of connections. A connection is *trusted* once the application marks it so, for example
-//! after a valid signature. It is *busy* while a complete request is being answered or a stream is open. All others
-//! wait for the end of a request, or for its first byte, and are *anonymous*: they may take only a part of the table,
-//! and one address only a part of that. So a client that opens thousands of connections displaces its own, a new
-//! client is always admitted, and trusted connections stay.
+//! There are three kinds of connections:
 //!
-//! Nor can one address fill the table with busy connections: in a full table they give way to addresses that hold fewer.
+//! - A connection is *trusted* once the application marks it so, for example after a valid
+//!   signature.
+//! - A connection is *busy* while a complete request is being answered or a stream is open.
+//! - All others are *anonymous*. They wait for the first byte of a request, or for its end.
+//!
+//! Anonymous connections may take only a part of the table, and one address only a part of that. So
+//! a client that opens thousands of connections evicts its own, a new client is always admitted,
+//! and trusted connections stay.
+//!
+//! Nor can one address monopolise the table with busy connections: when the table is full, they are
+//! evicted in favour of addresses that hold fewer connections.
 
 #[cfg(test)]
 mod tests;
@@ -29,21 +35,22 @@ use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
-use super::write_deadline::Unread;
+use super::write_deadline::WriteStall;
 
 /// Bounds on the number of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// All connections. Beyond this number a new connection takes the place of another one, or is refused.
+    /// All connections. Beyond this number a new connection evicts another one, or is refused.
     pub total: usize,
     /// Anonymous connections. Beyond this number the one that has been idle longest is closed.
     pub anonymous: usize,
-    /// Anonymous connections of one address. Beyond this number the address's longest idle one is closed.
+    /// Anonymous connections of one address. Beyond this number the address's longest idle one is
+    /// closed.
     pub anonymous_per_address: usize,
 }
 
 impl ConnectionLimits {
-    /// A bound for all connections, without distinction.
+    /// Returns limits that bound only the total number of connections.
     pub const fn total(total: usize) -> Self {
         Self {
             total,
@@ -53,15 +60,15 @@ impl ConnectionLimits {
     }
 }
 
-/// Returns the part `1 / divisor` of the files that this process may open, within `range`: a listener leaves the rest
-/// to logs, stores and other connections.
+/// Returns this process's open file limit divided by `divisor`, and clamped to `range`. A listener
+/// that keeps to this share leaves the other descriptors to logs, stores and other connections.
 pub fn share_of_open_files(divisor: u64, range: RangeInclusive<usize>) -> usize {
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let share = usize::try_from(files / divisor).unwrap_or(usize::MAX);
+    let max_open_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let share = usize::try_from(max_open_files / divisor).unwrap_or(usize::MAX);
     share.clamp(*range.start(), *range.end())
 }
 
-/// What goes on on a connection after HTTP.
+/// The task that takes over a connection after an upgrade from HTTP, such as a WebSocket session.
 struct Session(Pin<Box<dyn Future<Output = ()> + Send>>);
 
 impl fmt::Debug for Session {
@@ -70,30 +77,33 @@ impl fmt::Debug for Session {
     }
 }
 
+/// The entry of one connection in the table.
 #[derive(Debug)]
 struct Slot {
     address: IpAddr,
     /// Number of complete requests being answered, and of open streams.
-    busy: AtomicU32,
-    trusted: AtomicBool,
-    /// When the connection was opened or last ceased to be busy, milliseconds since the table was created.
-    active_at_ms: AtomicU64,
-    /// Since when a body that takes bytes of a budget is being read, in the same unit, plus one; 0 when none is.
-    body_since_ms: AtomicU64,
-    unread: Arc<Unread>,
-    /// What follows when the connection has left HTTP.
+    busy_count: AtomicU32,
+    is_trusted: AtomicBool,
+    /// When the connection was opened or last ceased to be busy, in milliseconds since the table
+    /// was created.
+    last_active_at_ms: AtomicU64,
+    /// When the body that is being read began to draw on a body budget, in milliseconds since the
+    /// table was created, plus one. The value 0 means that no such body is being read.
+    reading_body_since_ms: AtomicU64,
+    write_stall: Arc<WriteStall>,
+    /// The task to run once the connection has been upgraded from HTTP.
     session: Mutex<Option<Session>>,
-    /// Cancelled when the connection must make room.
+    /// Cancelled when the connection is evicted, which makes its task close it.
     evicted: CancellationToken,
 }
 
 impl Slot {
     fn is_idle(&self) -> bool {
-        self.busy.load(Ordering::Relaxed) == 0
+        self.busy_count.load(Ordering::Relaxed) == 0
     }
 
     fn is_trusted(&self) -> bool {
-        self.trusted.load(Ordering::Relaxed)
+        self.is_trusted.load(Ordering::Relaxed)
     }
 
     fn is_anonymous(&self) -> bool {
@@ -104,14 +114,15 @@ impl Slot {
 /// The connections of one listener.
 #[derive(Debug)]
 pub struct Connections {
-    created: Instant,
+    created_at: Instant,
     limits: ConnectionLimits,
-    open: Mutex<Open>,
+    open: Mutex<OpenSlots>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
-    next: u64,
+struct OpenSlots {
+    next_slot_id: u64,
+    /// The slots by their ID, and thus from the oldest to the newest.
     slots: BTreeMap<u64, Arc<Slot>>,
 }
 
@@ -119,79 +130,102 @@ impl Connections {
     /// Creates an empty table.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         Arc::new(Self {
-            created: Instant::now(),
+            created_at: Instant::now(),
             limits,
             open: Mutex::default(),
         })
     }
 
-    /// Returns a place for a new connection from `address`; `None` when no other one gives way to it.
+    /// Admits a new connection from `address`, evicting others as the limits require. Returns
+    /// `None` if the table is full and no connection may be evicted in its favour.
     pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
         let mut open = self.open.lock();
-        let anonymous = |of: &dyn Fn(&Slot) -> bool, open: &Open| {
-            let slots = open.slots.values();
-            slots.filter(|slot| slot.is_anonymous() && of(slot)).count()
+        let count_anonymous = |include: &dyn Fn(&Slot) -> bool, open: &OpenSlots| {
+            open.slots
+                .values()
+                .filter(|slot| slot.is_anonymous() && include(slot))
+                .count()
         };
-        let here = |slot: &Slot| slot.address == address;
-        if anonymous(&here, &open) >= self.limits.anonymous_per_address {
-            Self::close_idle(&mut open, |slot| slot.is_anonymous() && here(slot));
+        let has_same_address = |slot: &Slot| slot.address == address;
+
+        if count_anonymous(&has_same_address, &open) >= self.limits.anonymous_per_address {
+            Self::close_longest_idle(&mut open, |slot| {
+                slot.is_anonymous() && has_same_address(slot)
+            });
         }
-        if anonymous(&|_| true, &open) >= self.limits.anonymous {
-            Self::close_idle(&mut open, Slot::is_anonymous);
+        if count_anonymous(&|_| true, &open) >= self.limits.anonymous {
+            Self::close_longest_idle(&mut open, Slot::is_anonymous);
         }
-        if open.slots.len() >= self.limits.total && !Self::make_room_for(&mut open, address) {
+
+        let is_full = open.slots.len() >= self.limits.total;
+        if is_full && !Self::make_room_for(&mut open, address) {
             return None;
         }
-        let number = open.next;
-        open.next += 1;
+
+        let slot_id = open.next_slot_id;
+        open.next_slot_id += 1;
         let slot = Arc::new(Slot {
             address,
-            busy: AtomicU32::new(0),
-            trusted: AtomicBool::new(false),
-            active_at_ms: AtomicU64::new(self.now_ms()),
-            body_since_ms: AtomicU64::new(0),
-            unread: Arc::new(Unread::new()),
+            busy_count: AtomicU32::new(0),
+            is_trusted: AtomicBool::new(false),
+            last_active_at_ms: AtomicU64::new(self.now_ms()),
+            reading_body_since_ms: AtomicU64::new(0),
+            write_stall: Arc::new(WriteStall::new()),
             session: Mutex::new(None),
             evicted: CancellationToken::new(),
         });
-        open.slots.insert(number, Arc::clone(&slot));
+        open.slots.insert(slot_id, Arc::clone(&slot));
+
         let table = Arc::clone(self);
         Some(ConnectionPermit {
-            number,
+            slot_id,
             connection: Connection { table, slot },
         })
     }
 
     /// Closes a connection of a full table in favour of one from `address`. Returns whether it did.
-    fn make_room_for(open: &mut Open, address: IpAddr) -> bool {
-        let mut held = BTreeMap::<IpAddr, usize>::new();
+    fn make_room_for(open: &mut OpenSlots, address: IpAddr) -> bool {
+        let mut untrusted_counts = BTreeMap::<IpAddr, usize>::new();
         for slot in open.slots.values().filter(|slot| !slot.is_trusted()) {
-            *held.entry(slot.address).or_default() += 1;
+            *untrusted_counts.entry(slot.address).or_default() += 1;
         }
-        let held_by = |address| held.get(&address).copied().unwrap_or_default();
-        let own = held_by(address);
-        // Otherwise it would take back each place before the other client has sent its request.
-        if own > open.slots.len() / 2 {
-            return Self::close_idle(open, |slot| slot.is_anonymous() && slot.address == address);
+        let held_by = |address| untrusted_counts.get(&address).copied().unwrap_or_default();
+        let held_by_newcomer = held_by(address);
+
+        // An address that holds more than half of the table may evict only its own connections.
+        // Otherwise it would take back each slot before the other client has sent its request.
+        if held_by_newcomer > open.slots.len() / 2 {
+            return Self::close_longest_idle(open, |slot| {
+                slot.is_anonymous() && slot.address == address
+            });
         }
-        let excess = |slot: &Slot| {
-            Some(held_by(slot.address)).filter(|held| *held > own + 1 && !slot.is_trusted())
+
+        // Evict an anonymous connection, or else an idle trusted one. As a last resort, evict a
+        // busy, untrusted connection of the address that holds the most, provided that it holds
+        // more than the newcomer's address will.
+        let rank_by_share = |slot: &Slot| {
+            Some(held_by(slot.address))
+                .filter(|held| *held > held_by_newcomer + 1 && !slot.is_trusted())
         };
-        Self::close_idle(open, Slot::is_anonymous)
-            || Self::close_idle(open, Slot::is_idle)
-            || Self::close_highest(open, excess)
+        Self::close_longest_idle(open, Slot::is_anonymous)
+            || Self::close_longest_idle(open, Slot::is_idle)
+            || Self::close_highest_ranked(open, rank_by_share)
     }
 
     /// Closes the anonymous connection that has been idle longest. Returns whether there was one.
     pub(super) fn make_room(&self) -> bool {
-        Self::close_idle(&mut self.open.lock(), Slot::is_anonymous)
+        Self::close_longest_idle(&mut self.open.lock(), Slot::is_anonymous)
     }
 
-    /// Closes the connection whose client has left its answer unread longest, and for at least `min`.
-    /// Returns whether there was one.
-    pub fn close_stalled(&self, min: Duration) -> bool {
-        let waiting = |slot: &Slot| slot.unread.waiting().filter(|waiting| *waiting >= min);
-        Self::close_highest(&mut self.open.lock(), waiting)
+    /// Closes the connection whose client has left a response unread longest, and for at least
+    /// `min_stall`. Returns whether there was one.
+    pub fn close_stalled(&self, min_stall: Duration) -> bool {
+        let stalled_for = |slot: &Slot| {
+            slot.write_stall
+                .duration()
+                .filter(|stall| *stall >= min_stall)
+        };
+        Self::close_highest_ranked(&mut self.open.lock(), stalled_for)
     }
 
     /// Closes all connections. Returns how many there were.
@@ -211,21 +245,30 @@ impl Connections {
         self.len() == 0
     }
 
-    fn close_idle(open: &mut Open, which: impl Fn(&Slot) -> bool) -> bool {
-        let age = |slot: &Slot| {
-            let active = slot.active_at_ms.load(Ordering::Relaxed);
-            which(slot).then_some(Reverse(active))
+    /// Closes the candidate that has been inactive longest. Returns whether there was one.
+    fn close_longest_idle(open: &mut OpenSlots, is_candidate: impl Fn(&Slot) -> bool) -> bool {
+        let rank_by_idle_time = |slot: &Slot| {
+            let last_active_at_ms = slot.last_active_at_ms.load(Ordering::Relaxed);
+            is_candidate(slot).then_some(Reverse(last_active_at_ms))
         };
-        Self::close_highest(open, age)
+        Self::close_highest_ranked(open, rank_by_idle_time)
     }
 
-    /// Closes the connection for which `rank` is highest; the oldest of equals.
-    fn close_highest<R: Ord>(open: &mut Open, rank: impl Fn(&Slot) -> Option<R>) -> bool {
-        let ranked = open.slots.iter().rev();
-        let highest = ranked
-            .filter_map(|(number, slot)| Some((rank(slot)?, *number)))
+    /// Closes the connection with the highest `rank`, or the oldest of them in a tie. A connection
+    /// whose rank is `None` is exempt. Returns whether a connection was closed.
+    fn close_highest_ranked<R: Ord>(
+        open: &mut OpenSlots,
+        rank: impl Fn(&Slot) -> Option<R>,
+    ) -> bool {
+        // `max_by` returns the last of equal items, so iterate from the newest to the oldest.
+        let highest = open
+            .slots
+            .iter()
+            .rev()
+            .filter_map(|(slot_id, slot)| Some((rank(slot)?, *slot_id)))
             .max_by(|one, other| one.0.cmp(&other.0));
-        match highest.and_then(|(_, number)| open.slots.remove(&number)) {
+
+        match highest.and_then(|(_, slot_id)| open.slots.remove(&slot_id)) {
             Some(slot) => {
                 slot.evicted.cancel();
                 true
@@ -235,24 +278,24 @@ impl Connections {
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.created_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// A connection's place in the table, given back on drop.
+/// Holds a connection's slot in the table, and frees the slot on drop.
 #[derive(Debug)]
 pub(super) struct ConnectionPermit {
-    number: u64,
+    slot_id: u64,
     connection: Connection,
 }
 
 impl ConnectionPermit {
-    /// Returns the connection that has this place.
+    /// Returns the connection that holds this slot.
     pub(super) fn connection(&self) -> &Connection {
         &self.connection
     }
 
-    /// Resolves when the connection must make room.
+    /// Resolves when the connection has been evicted and must be closed.
     pub(super) async fn evicted(&self) {
         self.connection.slot.evicted.cancelled().await;
     }
@@ -260,7 +303,12 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connection.table.open.lock().slots.remove(&self.number);
+        self.connection
+            .table
+            .open
+            .lock()
+            .slots
+            .remove(&self.slot_id);
     }
 }
 
@@ -272,9 +320,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Marks the connection busy, for as long as the mark exists: it is the last to make room.
+    /// Marks the connection busy until the guard is dropped. Busy connections are evicted last.
     pub fn busy(&self) -> Busy {
-        self.slot.busy.fetch_add(1, Ordering::Relaxed);
+        self.slot.busy_count.fetch_add(1, Ordering::Relaxed);
         Busy(self.clone())
     }
 
@@ -285,20 +333,22 @@ impl Connection {
 
     /// Marks the connection trusted, for as long as it is open.
     pub fn trust(&self) {
-        self.slot.trusted.store(true, Ordering::Relaxed);
+        self.slot.is_trusted.store(true, Ordering::Relaxed);
     }
 
-    /// Closes the connection whose answer has been unread longest; see [`Connections::close_stalled`].
-    pub fn close_stalled(&self, min: Duration) -> bool {
-        self.table.close_stalled(min)
+    /// Closes the table's connection whose response has been unread longest; see
+    /// [`Connections::close_stalled`].
+    pub fn close_stalled(&self, min_stall: Duration) -> bool {
+        self.table.close_stalled(min_stall)
     }
 
-    /// Sets what follows when the connection has left HTTP. It keeps the connection's place, and ends with it.
+    /// Sets the session to run once the connection has been upgraded from HTTP. The session keeps
+    /// the connection's slot, and ends if the connection is evicted.
     pub(super) fn continue_with(&self, session: impl Future<Output = ()> + Send + 'static) {
         *self.slot.session.lock() = Some(Session(Box::pin(session)));
     }
 
-    /// Runs what follows HTTP, if anything does.
+    /// Runs the session that [`Self::continue_with`] set, if there is one.
     pub(super) async fn run_session(&self) {
         let session = self.slot.session.lock().take();
         if let Some(Session(session)) = session {
@@ -306,26 +356,31 @@ impl Connection {
         }
     }
 
-    /// Returns what the client leaves unread.
-    pub(super) fn unread(&self) -> Arc<Unread> {
-        Arc::clone(&self.slot.unread)
+    /// Returns the shared state that says whether the client leaves written bytes unread.
+    pub(super) fn write_stall(&self) -> Arc<WriteStall> {
+        Arc::clone(&self.slot.write_stall)
     }
 
-    /// Notes that a body arrives that takes bytes of a budget.
+    /// Marks the connection as reading a body that draws on a budget, until the guard is dropped.
     pub(super) fn reading_body(&self) -> ReadingBody {
-        let now = self.table.now_ms().saturating_add(1);
-        self.slot.body_since_ms.store(now, Ordering::Relaxed);
+        // Add one, because 0 means that no body is being read.
+        let since_ms = self.table.now_ms().saturating_add(1);
+        self.slot
+            .reading_body_since_ms
+            .store(since_ms, Ordering::Relaxed);
         ReadingBody(Arc::clone(&self.slot))
     }
 
-    /// Closes another connection: the one whose body has been arriving longest.
+    /// Closes the other connection whose body has been arriving longest. Returns whether there was
+    /// one.
     pub(super) fn close_slowest_body(&self) -> bool {
-        let since = |slot: &Slot| {
-            let since = slot.body_since_ms.load(Ordering::Relaxed);
-            let other = !std::ptr::eq(slot, &*self.slot);
-            (since > 0 && other).then_some(Reverse(since))
+        let rank_by_reading_time = |slot: &Slot| {
+            let since_ms = slot.reading_body_since_ms.load(Ordering::Relaxed);
+            let is_reading_body = since_ms > 0;
+            let is_other_connection = !std::ptr::eq(slot, &*self.slot);
+            (is_reading_body && is_other_connection).then_some(Reverse(since_ms))
         };
-        Connections::close_highest(&mut self.table.open.lock(), since)
+        Connections::close_highest_ranked(&mut self.table.open.lock(), rank_by_reading_time)
     }
 }
 
@@ -336,17 +391,18 @@ pub struct Busy(Connection);
 impl Drop for Busy {
     fn drop(&mut self) {
         let Connection { table, slot } = &self.0;
-        slot.active_at_ms.store(table.now_ms(), Ordering::Relaxed);
-        slot.busy.fetch_sub(1, Ordering::Relaxed);
+        slot.last_active_at_ms
+            .store(table.now_ms(), Ordering::Relaxed);
+        slot.busy_count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Marks a connection as one whose body takes bytes of a budget, until it is dropped.
+/// Marks a connection as reading a body that draws on a budget, until this guard is dropped.
 #[derive(Debug)]
 pub(super) struct ReadingBody(Arc<Slot>);
 
 impl Drop for ReadingBody {
     fn drop(&mut self) {
-        self.0.body_since_ms.store(0, Ordering::Relaxed);
+        self.0.reading_body_since_ms.store(0, Ordering::Relaxed);
     }
 }

@@ -125,7 +125,7 @@ async fn a_stream_that_is_written_to_survives_idle_connections() {
 }
 
 #[tokio::test]
-async fn http_is_spoken_over_what_a_handshake_makes_within_its_deadline() {
+async fn http_runs_over_the_stream_of_a_handshake_that_meets_its_deadline() {
     let listener = bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = listener.local_addr().unwrap();
     let handshake = |mut stream: ClientStream| async move {
@@ -162,7 +162,7 @@ async fn http_is_spoken_over_what_a_handshake_makes_within_its_deadline() {
 }
 
 #[tokio::test]
-async fn clients_that_take_too_little_of_an_answer_are_closed() {
+async fn clients_that_read_a_response_too_slowly_are_disconnected() {
     let routes = Router::new().route("/", get(async || vec![b'x'; 64 << 20]));
     let running = Running::start(server(4, Duration::from_millis(300)), routes);
     let _silent = running.ask("/").await;
@@ -181,7 +181,7 @@ async fn clients_that_take_too_little_of_an_answer_are_closed() {
 }
 
 #[tokio::test]
-async fn requests_under_way_are_answered_at_the_end_and_endless_ones_closed() {
+async fn shutdown_drains_requests_in_flight_and_closes_endless_ones() {
     let (started, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let slow = {
         let (started, release) = (Arc::clone(&started), Arc::clone(&release));

@@ -1,9 +1,13 @@
 //! WebSocket (RFC 6455) on a connection of the HTTP server.
 //!
-//! [`upgrade`] answers a request with status 101 and then runs a session in the connection's place. What arrives is read by
-//! a [`MessageReader`] into the budget for bodies, as an HTTP body is: a frame that announces megabytes takes memory as its
-//! bytes arrive, and has a deadline. What is sent is written by the session itself, with the heads that [`text_head`]
-//! and [`control_frame`] give: frames from a server are not masked, so one encoded frame serves any number of clients.
+//! [`upgrade`] answers a request with status 101, and then runs a session that keeps the
+//! connection's slot in the table of connections.
+//!
+//! A [`MessageReader`] charges incoming messages to the same budget as HTTP bodies. A frame that
+//! announces megabytes takes memory only as its bytes arrive, and has a deadline.
+//!
+//! The session writes outgoing frames itself, with the help of [`text_head`] and [`control_frame`].
+//! Frames from a server are not masked, so one encoded frame serves any number of clients.
 //!
 //! Extensions (compression) are not offered.
 
@@ -43,26 +47,29 @@ use super::{Arriving, Body, BodyBudget, BodyError, Connection};
 
 /// Longest payload of a control frame (RFC 6455, section 5.5).
 const MAX_CONTROL_BYTES: usize = 125;
-/// Read buffer of a connection, bytes: one request of a usual client. It exists as long as the connection.
+/// Size of a connection's read buffer, which lives as long as the connection. It is enough for one
+/// typical request.
 const BUFFER_BYTES: usize = 4 << 10;
 
-/// The connection after HTTP.
+/// A connection that has been upgraded from HTTP.
 pub type Stream = TokioIo<Upgraded>;
 
 /// Returns whether a request asks for a WebSocket.
 pub fn is_requested(headers: &HeaderMap) -> bool {
-    let names = |header: HeaderName, wanted: &str| {
-        let values = headers.get_all(header).iter();
-        let mut words = values
+    let has_token = |header: HeaderName, wanted: &str| {
+        headers
+            .get_all(header)
+            .iter()
             .filter_map(|value| value.to_str().ok())
-            .flat_map(|value| value.split(','));
-        words.any(|word| word.trim().eq_ignore_ascii_case(wanted))
+            .flat_map(|value| value.split(','))
+            .any(|token| token.trim().eq_ignore_ascii_case(wanted))
     };
-    names(header::CONNECTION, "upgrade") && names(header::UPGRADE, "websocket")
+    has_token(header::CONNECTION, "upgrade") && has_token(header::UPGRADE, "websocket")
 }
 
-/// Answers a request that [asks for a WebSocket](is_requested): with status 101, after which `session` runs in the
-/// connection's place and ends with it; or with status 426 when the request is not one of version 13.
+/// Answers a request that [asks for a WebSocket](is_requested) with status 101. `session` then runs
+/// in the connection's slot, and ends if the connection is evicted. A request that is not a
+/// handshake of version 13 gets status 426 instead.
 pub fn upgrade<F>(
     mut request: Request,
     connection: &Connection,
@@ -72,12 +79,16 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let headers = request.headers();
-    let version = headers.get(header::SEC_WEBSOCKET_VERSION);
-    let key = headers.get(header::SEC_WEBSOCKET_KEY);
-    let key = key.filter(|_| version.is_some_and(|version| version == "13"));
-    let accept = key.and_then(|key| HeaderValue::try_from(derive_accept_key(key.as_bytes())).ok());
+    let is_version_13 = headers
+        .get(header::SEC_WEBSOCKET_VERSION)
+        .is_some_and(|version| version == "13");
+    let accept_key = headers
+        .get(header::SEC_WEBSOCKET_KEY)
+        .filter(|_| is_version_13)
+        .and_then(|key| HeaderValue::try_from(derive_accept_key(key.as_bytes())).ok());
+
     let mut response = Response::new(HttpBody::empty());
-    let Some(accept) = accept else {
+    let Some(accept_key) = accept_key else {
         *response.status_mut() = StatusCode::UPGRADE_REQUIRED;
         let version = HeaderValue::from_static("13");
         response
@@ -85,6 +96,7 @@ where
             .insert(header::SEC_WEBSOCKET_VERSION, version);
         return response;
     };
+
     let upgraded = hyper::upgrade::on(&mut request);
     let serving = async move {
         match upgraded.await {
@@ -96,17 +108,17 @@ where
         }
     };
     connection.continue_with(serving.in_current_span());
+
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let websocket = HeaderValue::from_static("websocket");
     response.headers_mut().extend([
         (header::CONNECTION, HeaderValue::from_static("upgrade")),
-        (header::UPGRADE, websocket),
-        (header::SEC_WEBSOCKET_ACCEPT, accept),
+        (header::UPGRADE, HeaderValue::from_static("websocket")),
+        (header::SEC_WEBSOCKET_ACCEPT, accept_key),
     ]);
     response
 }
 
-/// Something that a client sent.
+/// A message or control frame from a client.
 #[derive(Debug)]
 pub enum Received {
     /// A message, text or binary.
@@ -125,10 +137,10 @@ pub enum ReadError {
     /// The connection ended without a closing frame.
     #[error("the connection broke off")]
     Ended,
-    /// The client does not keep to RFC 6455.
+    /// The client violates RFC 6455.
     #[error("protocol error: {0}")]
     Protocol(&'static str),
-    /// The message cannot be taken.
+    /// The message is too large or too late, or the budget has no bytes left for it.
     #[error(transparent)]
     Message(#[from] BodyError),
 }
@@ -151,24 +163,25 @@ impl ReadError {
 pub struct MessageReader<R> {
     stream: R,
     buffer: Vec<u8>,
-    /// Bytes of the buffer that were used.
-    used: usize,
+    /// The number of bytes at the start of `buffer` that have already been processed.
+    consumed_bytes: usize,
     /// A message of which some fragments have arrived, and when it must be complete.
-    partial: Option<(Arriving, Instant)>,
+    partial_message: Option<(Arriving, Instant)>,
 }
 
 impl<R: AsyncRead + Unpin> MessageReader<R> {
-    /// Reads from a connection that has just become a WebSocket.
+    /// Creates a reader for a connection that has just become a WebSocket.
     pub fn new(stream: R) -> Self {
         Self {
             stream,
             buffer: Vec::with_capacity(BUFFER_BYTES),
-            used: 0,
-            partial: None,
+            consumed_bytes: 0,
+            partial_message: None,
         }
     }
 
-    /// Returns the next message or control frame. A message may have `max_bytes`, and `timeout` from its first frame on.
+    /// Returns the next message or control frame. A message may have at most `max_bytes`, and must
+    /// be complete within `timeout` of its first frame.
     ///
     /// # Errors
     /// When the connection must be closed.
@@ -179,21 +192,25 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
         timeout: std::time::Duration,
     ) -> Result<Received, ReadError> {
         loop {
-            let deadline = self.partial.as_ref().map(|(_, deadline)| *deadline);
-            let head = match deadline {
-                None => self.head().await?,
-                Some(deadline) => {
-                    let head = timeout_at(deadline, self.head()).await;
-                    head.map_err(|_| BodyError::Late)??
-                }
+            // Between messages, the client may be silent for any time. Between the fragments of a
+            // message, that message's deadline applies.
+            let deadline = self.partial_message.as_ref().map(|(_, deadline)| *deadline);
+            let (head, length) = match deadline {
+                None => self.read_head().await?,
+                Some(deadline) => timeout_at(deadline, self.read_head())
+                    .await
+                    .map_err(|_| BodyError::Late)??,
             };
-            let (head, length) = head;
-            if head.rsv1 || head.rsv2 || head.rsv3 {
+
+            let uses_extension = head.rsv1 || head.rsv2 || head.rsv3;
+            if uses_extension {
                 return Err(ReadError::Protocol("an extension that was not agreed on"));
             }
             let Some(mask) = head.mask else {
                 return Err(ReadError::Protocol("a frame without a mask"));
             };
+
+            // A control frame is returned at once, even between the fragments of a message.
             let kind = match head.opcode {
                 OpCode::Data(kind) => kind,
                 OpCode::Control(kind) => {
@@ -201,7 +218,8 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
                     if length > MAX_CONTROL_BYTES || !head.is_final {
                         return Err(ReadError::Protocol("a control frame that is too long"));
                     }
-                    let payload = self.control(length, mask).await?;
+
+                    let payload = self.read_control_payload(length, mask).await?;
                     return Ok(match kind {
                         Control::Ping => Received::Ping(payload),
                         Control::Pong => Received::Pong,
@@ -209,7 +227,8 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
                     });
                 }
             };
-            let (mut message, deadline) = match (kind, self.partial.take()) {
+
+            let (mut message, deadline) = match (kind, self.partial_message.take()) {
                 (Data::Continue, Some(partial)) => partial,
                 (Data::Text | Data::Binary, None) => (bodies.begin(), Instant::now() + timeout),
                 _ => return Err(ReadError::Protocol("a fragment out of order")),
@@ -217,79 +236,96 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
             if length > max_bytes as u64 {
                 return Err(BodyError::TooLarge { max_bytes }.into());
             }
-            let payload = self.payload(&mut message, length, mask, bodies, max_bytes);
-            let read = timeout_at(deadline, payload).await;
-            read.map_err(|_| BodyError::Late)??;
+
+            let read_payload =
+                self.read_data_payload(&mut message, length, mask, bodies, max_bytes);
+            timeout_at(deadline, read_payload)
+                .await
+                .map_err(|_| BodyError::Late)??;
+
             if head.is_final {
                 return Ok(Received::Message(message.complete()));
             }
-            self.partial = Some((message, deadline));
+            self.partial_message = Some((message, deadline));
         }
     }
 
     /// Reads and drops what still arrives, until the client closes its side.
     pub async fn discard(&mut self) {
-        self.used = self.buffer.len();
-        while self.fill().await.is_ok() {
-            self.used = self.buffer.len();
+        self.consumed_bytes = self.buffer.len();
+        while self.fill_buffer().await.is_ok() {
+            self.consumed_bytes = self.buffer.len();
         }
     }
 
     /// Reads the head of a frame, and the length of its payload.
-    async fn head(&mut self) -> Result<(FrameHeader, u64), ReadError> {
+    async fn read_head(&mut self) -> Result<(FrameHeader, u64), ReadError> {
         loop {
-            let mut cursor = Cursor::new(&self.buffer[self.used..]);
-            let head = FrameHeader::parse(&mut cursor);
-            let head = head.map_err(|_| ReadError::Protocol("a frame of an unknown kind"))?;
+            let mut cursor = Cursor::new(&self.buffer[self.consumed_bytes..]);
+            let head = FrameHeader::parse(&mut cursor)
+                .map_err(|_| ReadError::Protocol("a frame of an unknown kind"))?;
             if let Some(head) = head {
-                self.used += usize::try_from(cursor.position()).unwrap_or_default();
+                self.consumed_bytes += usize::try_from(cursor.position()).unwrap_or_default();
                 return Ok(head);
             }
-            self.fill().await?;
+
+            self.fill_buffer().await?;
         }
     }
 
-    /// Reads more bytes; those that were used make room.
-    async fn fill(&mut self) -> Result<(), ReadError> {
-        self.buffer.drain(..self.used);
-        self.used = 0;
-        // Less than a head is left, so there is room and the buffer does not grow.
-        let read = self.stream.read_buf(&mut self.buffer).await;
-        match read {
+    /// Drops the consumed bytes from the buffer, and reads more from the stream.
+    async fn fill_buffer(&mut self) -> Result<(), ReadError> {
+        self.buffer.drain(..self.consumed_bytes);
+        self.consumed_bytes = 0;
+
+        // At most an incomplete frame head is left, so there is room and the buffer does not grow.
+        match self.stream.read_buf(&mut self.buffer).await {
             Ok(0) | Err(_) => Err(ReadError::Ended),
             Ok(_) => Ok(()),
         }
     }
 
-    /// Takes up to `most` bytes of a payload, unmasked; `offset` is their place in it.
-    async fn piece(
+    /// Reads and unmasks up to `max_bytes` of a payload, which start at `offset` in that payload.
+    async fn read_chunk(
         &mut self,
-        most: usize,
+        max_bytes: usize,
         offset: usize,
         mask: [u8; 4],
     ) -> Result<&[u8], ReadError> {
-        if self.used == self.buffer.len() {
-            self.fill().await?;
+        if self.consumed_bytes == self.buffer.len() {
+            self.fill_buffer().await?;
         }
-        let end = self.buffer.len().min(self.used.saturating_add(most));
-        let piece = &mut self.buffer[self.used..end];
-        for (byte, place) in piece.iter_mut().zip(offset..) {
-            *byte ^= mask[place % 4];
+
+        let end = self
+            .buffer
+            .len()
+            .min(self.consumed_bytes.saturating_add(max_bytes));
+        let chunk = &mut self.buffer[self.consumed_bytes..end];
+        for (byte, position) in chunk.iter_mut().zip(offset..) {
+            *byte ^= mask[position % 4];
         }
-        self.used = end;
-        Ok(piece)
+        self.consumed_bytes = end;
+        Ok(chunk)
     }
 
-    async fn control(&mut self, length: usize, mask: [u8; 4]) -> Result<Bytes, ReadError> {
+    /// Reads the payload of a control frame.
+    async fn read_control_payload(
+        &mut self,
+        length: usize,
+        mask: [u8; 4],
+    ) -> Result<Bytes, ReadError> {
         let mut payload = Vec::with_capacity(length);
         while payload.len() < length {
-            let piece = self.piece(length - payload.len(), payload.len(), mask);
-            payload.extend_from_slice(piece.await?);
+            let chunk = self
+                .read_chunk(length - payload.len(), payload.len(), mask)
+                .await?;
+            payload.extend_from_slice(chunk);
         }
         Ok(payload.into())
     }
 
-    async fn payload(
+    /// Reads the payload of a data frame and appends it to `message`, charging it to `bodies`.
+    async fn read_data_payload(
         &mut self,
         message: &mut Arriving,
         length: u64,
@@ -298,52 +334,55 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
         max_bytes: usize,
     ) -> Result<(), ReadError> {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        let mut read = 0;
-        while read < length {
-            let piece = self.piece(length - read, read, mask).await?;
-            read += piece.len();
-            bodies.add(message, piece, max_bytes, None).await?;
+        let mut bytes_read = 0;
+        while bytes_read < length {
+            let chunk = self
+                .read_chunk(length - bytes_read, bytes_read, mask)
+                .await?;
+            bytes_read += chunk.len();
+            bodies.add(message, chunk, max_bytes, None).await?;
         }
         Ok(())
     }
 }
 
-fn encode(opcode: OpCode, length: usize, is_final: bool) -> Vec<u8> {
+fn encode_head(opcode: OpCode, length: usize, is_final: bool) -> Vec<u8> {
     let head = FrameHeader {
         is_final,
         opcode,
         ..FrameHeader::default()
     };
     let mut bytes = Vec::new();
-    let written = head.format(length as u64, &mut bytes);
-    written.expect("writing to a Vec does not fail");
+    head.format(length as u64, &mut bytes)
+        .expect("writing to a Vec does not fail");
     bytes
 }
 
-/// Returns the head of a frame that holds a whole text of so many bytes; the text follows it.
+/// Returns the head of a frame that holds a whole text message of `length` bytes. The caller writes
+/// the text after the head.
 pub fn text_head(length: usize) -> Vec<u8> {
-    encode(OpCode::Data(Data::Text), length, true)
+    encode_head(OpCode::Data(Data::Text), length, true)
 }
 
-/// Place of a part in a text whose length is not known when it begins.
+/// The position of a fragment in a text message whose length is not known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextPart {
-    /// The text begins.
+    /// The first fragment.
     First,
-    /// More of it.
+    /// A fragment between the first and the last.
     Next,
-    /// The text ends.
+    /// The last fragment.
     Last,
 }
 
-/// Returns the head of a frame that holds a part of a text, of so many bytes; the bytes follow it. No other text may come
-/// before the last part.
+/// Returns the head of a frame that holds `length` bytes of a fragmented text message. The caller
+/// writes those bytes after the head, and must send no other message before the last fragment.
 pub fn part_head(length: usize, part: TextPart) -> Vec<u8> {
     let kind = match part {
         TextPart::First => Data::Text,
         TextPart::Next | TextPart::Last => Data::Continue,
     };
-    encode(OpCode::Data(kind), length, part == TextPart::Last)
+    encode_head(OpCode::Data(kind), length, part == TextPart::Last)
 }
 
 /// A frame that controls the connection.
@@ -353,23 +392,25 @@ pub enum ControlFrame<'a> {
     Ping,
     /// Answers a ping with its payload.
     Pong(&'a [u8]),
-    /// Closes the connection, with a reason for people.
+    /// Closes the connection, with a human-readable reason.
     Close(CloseCode, &'a str),
 }
 
-/// Returns an encoded control frame. A reason that is too long is cut.
+/// Returns an encoded control frame. A reason that is too long is truncated.
 pub fn control_frame(frame: &ControlFrame<'_>) -> Vec<u8> {
     let (kind, payload) = match frame {
         ControlFrame::Ping => (Control::Ping, Vec::new()),
         ControlFrame::Pong(payload) => (Control::Pong, payload.to_vec()),
         ControlFrame::Close(code, reason) => {
+            // The close code takes the first two bytes of the payload.
             let end = reason.floor_char_boundary(MAX_CONTROL_BYTES - 2);
             let mut payload = u16::from(*code).to_be_bytes().to_vec();
             payload.extend_from_slice(&reason.as_bytes()[..end]);
             (Control::Close, payload)
         }
     };
-    let mut bytes = encode(OpCode::Control(kind), payload.len(), true);
+
+    let mut bytes = encode_head(OpCode::Control(kind), payload.len(), true);
     bytes.extend_from_slice(&payload);
     bytes
 }

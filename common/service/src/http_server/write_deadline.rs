@@ -1,11 +1,12 @@
-//! A stream whose writes must make progress: a client that sends requests and does not read the answers would
-//! otherwise keep them in memory for ever.
+//! A stream whose writes must make progress. Otherwise a client that sends requests and never reads
+//! the responses would keep those responses in memory for ever.
 //!
-//! The state of the writing side is shared with the rest of the connection ([`Unread`]): while bytes wait for the
-//! client, the connection starts no further request, however many the client has already sent.
+//! A write *stalls* when the socket's send buffer is full. The rest of the connection sees this
+//! through [`WriteStall`]: during a stall it starts no further request, however many the client has
+//! already sent.
 //!
-//! The crate `tokio-io-timeout` is no replacement: one byte taken restarts its deadline, and no other part of the
-//! connection can see that bytes wait.
+//! The crate `tokio-io-timeout` is no replacement: a single byte read by the client restarts its
+//! deadline, and no other part of the connection can see that writes are stalled.
 
 use std::{
     io::{self, IoSlice},
@@ -26,81 +27,87 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-/// Bytes that a client must take within the write timeout, unless fewer are left: a client that takes a single byte
-/// now and then would hold an answer for hours. With the default timeout of 15 s this is 9 kB/s.
-const PROGRESS_BYTES: usize = 128 << 10;
+/// Bytes that a client must read within the write timeout, unless fewer are left. With the default
+/// timeout of 15 s this is 9 kB/s. Without a minimum, a client that reads a single byte now and
+/// then could hold a response for hours.
+const MIN_PROGRESS_BYTES: usize = 128 << 10;
 
-/// Whether a client leaves written bytes unread, and since when.
+/// Whether writes are stalled because the client leaves bytes unread, and since when.
 #[derive(Debug)]
-pub(super) struct Unread {
-    opened: Instant,
-    /// Milliseconds after `opened`, and one; 0 while nothing waits.
-    since_ms: AtomicU64,
-    taken: Notify,
+pub(super) struct WriteStall {
+    connection_opened_at: Instant,
+    /// When the stall began, in milliseconds after `connection_opened_at`, plus one. The value 0
+    /// means that there is no stall.
+    stalled_since_ms: AtomicU64,
+    stall_ended: Notify,
 }
 
-impl Unread {
-    /// Creates the state of a connection that is opened now.
+impl WriteStall {
+    /// Creates the state of a connection that has just been opened.
     pub(super) fn new() -> Self {
         Self {
-            opened: Instant::now(),
-            since_ms: AtomicU64::new(0),
-            taken: Notify::new(),
+            connection_opened_at: Instant::now(),
+            stalled_since_ms: AtomicU64::new(0),
+            stall_ended: Notify::new(),
         }
     }
 
-    /// Returns how long bytes have been waiting without enough of them being taken; `None` while none wait.
-    pub(super) fn waiting(&self) -> Option<Duration> {
-        let since = self.since_ms.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(
-            self.opened
-                .elapsed()
-                .saturating_sub(Duration::from_millis(since)),
-        )
+    /// Returns how long writes have been stalled without enough progress, or `None` if they are not
+    /// stalled.
+    pub(super) fn duration(&self) -> Option<Duration> {
+        let since_ms = self
+            .stalled_since_ms
+            .load(Ordering::Relaxed)
+            .checked_sub(1)?;
+        let connection_age = self.connection_opened_at.elapsed();
+        Some(connection_age.saturating_sub(Duration::from_millis(since_ms)))
     }
 
-    /// Resolves when no bytes wait.
-    pub(super) async fn none_waiting(&self) {
-        while self.since_ms.load(Ordering::Relaxed) != 0 {
-            self.taken.notified().await;
+    /// Waits until writes are not stalled.
+    pub(super) async fn wait_until_cleared(&self) {
+        while self.stalled_since_ms.load(Ordering::Relaxed) != 0 {
+            self.stall_ended.notified().await;
         }
     }
 
     fn begin(&self) {
-        let now = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.since_ms
-            .store(now.saturating_add(1), Ordering::Relaxed);
+        let connection_age = self.connection_opened_at.elapsed();
+        let now_ms = u64::try_from(connection_age.as_millis()).unwrap_or(u64::MAX);
+        self.stalled_since_ms
+            .store(now_ms.saturating_add(1), Ordering::Relaxed);
     }
 
     fn end(&self) {
-        self.since_ms.store(0, Ordering::Relaxed);
-        // One task waits at most; a permit that nobody waits for is checked again and ignored.
-        self.taken.notify_one();
+        self.stalled_since_ms.store(0, Ordering::Relaxed);
+
+        // At most one task waits. If none does, the stored notification is harmless, because a
+        // later waiter checks the state again after it wakes.
+        self.stall_ended.notify_one();
     }
 }
 
-/// An accepted connection. Writing fails when the client takes less than 128 KiB of the written bytes, and not all,
-/// within the write timeout.
+/// An accepted connection. Writing fails unless the client reads either 128 KiB or all of the
+/// written bytes within the write timeout.
 #[derive(Debug)]
 pub struct ClientStream {
     stream: TcpStream,
-    timeout: Duration,
-    unread: Arc<Unread>,
-    /// Timer that runs while bytes wait.
-    waiting: Option<Pin<Box<Sleep>>>,
-    /// Bytes taken since `waiting` started.
-    taken: usize,
+    write_timeout: Duration,
+    stall: Arc<WriteStall>,
+    /// The timer for `write_timeout`, which runs only while writes are stalled.
+    stall_timer: Option<Pin<Box<Sleep>>>,
+    /// Bytes written since `stall_timer` started.
+    progress_bytes: usize,
 }
 
 impl ClientStream {
-    /// Wraps a stream; bytes may wait for `timeout`.
-    pub(super) fn new(stream: TcpStream, timeout: Duration, unread: Arc<Unread>) -> Self {
+    /// Wraps a stream whose writes may stall for at most `write_timeout`.
+    pub(super) fn new(stream: TcpStream, write_timeout: Duration, stall: Arc<WriteStall>) -> Self {
         Self {
             stream,
-            timeout,
-            unread,
-            waiting: None,
-            taken: 0,
+            write_timeout,
+            stall,
+            stall_timer: None,
+            progress_bytes: 0,
         }
     }
 
@@ -118,27 +125,31 @@ impl ClientStream {
         }
     }
 
-    fn judge(
+    /// Records the progress of a write and passes its result on. A pending write becomes an error
+    /// once the stall has lasted for the write timeout.
+    fn enforce_deadline(
         &mut self,
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = &written {
-            self.taken += bytes;
-            if self.taken >= PROGRESS_BYTES {
-                self.all_taken();
+            self.progress_bytes += bytes;
+            if self.progress_bytes >= MIN_PROGRESS_BYTES {
+                self.clear_stall();
             }
         }
         if written.is_ready() {
             return written;
         }
-        if self.waiting.is_none() {
-            self.waiting = Some(Box::pin(sleep(self.timeout)));
-            self.taken = 0;
-            self.unread.begin();
+
+        if self.stall_timer.is_none() {
+            self.stall_timer = Some(Box::pin(sleep(self.write_timeout)));
+            self.progress_bytes = 0;
+            self.stall.begin();
         }
-        match &mut self.waiting {
-            Some(waiting) => waiting
+
+        match &mut self.stall_timer {
+            Some(timer) => timer
                 .as_mut()
                 .poll(cx)
                 .map(|()| Err(io::ErrorKind::TimedOut.into())),
@@ -146,18 +157,19 @@ impl ClientStream {
         }
     }
 
-    fn all_taken(&mut self) {
-        self.taken = 0;
-        if self.waiting.take().is_some() {
-            self.unread.end();
+    fn clear_stall(&mut self) {
+        self.progress_bytes = 0;
+        if self.stall_timer.take().is_some() {
+            self.stall.end();
         }
     }
 }
 
 impl Drop for ClientStream {
     fn drop(&mut self) {
-        // What the client did not take is discarded: otherwise the kernel would keep offering it for minutes.
-        if self.waiting.is_some() {
+        // Discard the bytes that a stalled client has not read. Otherwise the kernel would keep
+        // trying to send them for minutes.
+        if self.stall_timer.is_some() {
             let _ = self.stream.set_zero_linger();
         }
     }
@@ -180,7 +192,7 @@ impl AsyncWrite for ClientStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.judge(cx, written)
+        self.enforce_deadline(cx, written)
     }
 
     fn poll_write_vectored(
@@ -189,18 +201,18 @@ impl AsyncWrite for ClientStream {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.judge(cx, written)
+        self.enforce_deadline(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
     }
 
-    /// Called when everything was written.
+    /// Flushes the stream and ends any stall, because callers flush once everything is written.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
         if flushed.is_ready() {
-            self.all_taken();
+            self.clear_stall();
         }
         flushed
     }

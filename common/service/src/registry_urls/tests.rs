@@ -126,7 +126,7 @@ async fn a_refusal_by_the_registry_is_final() {
 }
 
 #[tokio::test]
-async fn without_any_replica_each_url_has_its_cause() {
+async fn if_all_replicas_fail_the_error_gives_a_cause_for_each_url() {
     let (_port, refused) = refusing();
     let (paused, standby) = (server(HANGS).await, server(503).await);
     let urls = list(&[&refused, &paused.url, &standby.url]);

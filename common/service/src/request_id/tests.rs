@@ -9,12 +9,12 @@ fn read(header: &str) -> String {
 }
 
 #[test]
-fn an_id_is_taken_over_where_a_log_line_can_hold_it() {
-    let longest = "a".repeat(MAX_BYTES);
+fn a_callers_id_is_kept_only_if_it_is_safe_to_log() {
+    let longest = "a".repeat(MAX_ID_BYTES);
     for id in ["7", "0d1f5a3c-12", "a.b_c", &longest] {
         assert_eq!(read(id), id);
     }
-    let too_long = "a".repeat(MAX_BYTES + 1);
+    let too_long = "a".repeat(MAX_ID_BYTES + 1);
     for id in ["", "a b", "a\"}", &too_long] {
         assert_ne!(read(id), id);
     }
@@ -24,5 +24,5 @@ fn an_id_is_taken_over_where_a_log_line_can_hold_it() {
 fn new_ids_differ() {
     let (first, second) = (RequestId::generate(), RequestId::of(&HeaderMap::new()));
     assert_ne!(first, second);
-    assert!(is_plain(first.as_str()), "{first}");
+    assert!(is_safe_to_log(first.as_str()), "{first}");
 }

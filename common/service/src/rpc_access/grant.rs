@@ -11,31 +11,34 @@ use tokio::{
 use super::AllowedMethods;
 use crate::refusals::{Refusals, Requester};
 
-/// The reason of a call that a list of methods refuses.
+/// The refusal code for a call that a list of methods does not allow.
 const METHOD_NOT_ALLOWED: &str = "method_not_allowed";
 
-/// The current rights of a caller. The default, for open ports, limits nothing.
+/// The current rights of a caller. The default limits nothing; servers that need no secret use it.
 #[derive(Clone, Debug, Default)]
 pub struct Grant {
     /// The token in a file, or the key that signed a JSON Web Token. Clones share it.
     entry: Option<Arc<FileEntry>>,
     claims: Option<Arc<ClaimedRights>>,
-    /// Where denied calls are noted, and the caller's address.
+    /// Where denied calls are reported, and the caller's address.
     refusals: Option<(Refusals, Option<IpAddr>)>,
 }
 
+/// The current state of a token in a token file, or of a key in an issuer's key file.
 #[derive(Debug)]
 struct FileEntry {
     /// `None` once the entry is revoked.
     methods: watch::Sender<Option<AllowedMethods>>,
+    /// `None` for an issuer's key.
     token: Option<CountedToken>,
 }
 
+/// The name of a token, with the counters of its calls.
 #[derive(Debug)]
 pub(super) struct CountedToken {
     pub(super) name: String,
-    pub(super) allowed: Counter,
-    pub(super) denied: Counter,
+    pub(super) allowed_calls: Counter,
+    pub(super) denied_calls: Counter,
 }
 
 /// The limits that a JSON Web Token states.
@@ -64,7 +67,7 @@ impl Grant {
         }
     }
 
-    /// Returns the grant for one request, whose denied calls are noted in `refusals`.
+    /// Returns the grant for one request, whose denied calls are reported to `refusals`.
     pub(super) fn used_from(self, address: Option<IpAddr>, refusals: &Refusals) -> Self {
         Self {
             refusals: Some((refusals.clone(), address)),
@@ -72,8 +75,8 @@ impl Grant {
         }
     }
 
-    /// Changes the methods of the entry; `None` revokes it.
-    pub(super) fn set(&self, methods: Option<AllowedMethods>) {
+    /// Changes the methods of the file entry, for all clones of this grant. `None` revokes it.
+    pub(super) fn set_methods(&self, methods: Option<AllowedMethods>) {
         if let Some(entry) = &self.entry {
             entry.methods.send_replace(methods);
         }
@@ -87,34 +90,35 @@ impl Grant {
         self.claims.as_ref()?.expiry
     }
 
-    /// Returns whether the credential is still valid, and each of its lists passes `test`.
-    fn holds(&self, test: impl Fn(&AllowedMethods) -> bool) -> bool {
-        let by_entry = |entry: &FileEntry| entry.methods.borrow().as_ref().is_some_and(&test);
-        let by_claims = |claims: &ClaimedRights| test(&claims.methods);
+    /// Returns whether the credential is still valid, and each of its method lists passes `test`.
+    fn is_valid_and(&self, test: impl Fn(&AllowedMethods) -> bool) -> bool {
+        let entry_passes = |entry: &FileEntry| entry.methods.borrow().as_ref().is_some_and(&test);
+        let claims_pass = |claims: &ClaimedRights| test(&claims.methods);
 
-        self.entry.as_deref().is_none_or(by_entry)
-            && self.claims.as_deref().is_none_or(by_claims)
+        self.entry.as_deref().is_none_or(entry_passes)
+            && self.claims.as_deref().is_none_or(claims_pass)
             && self.expiry().is_none_or(|expiry| Instant::now() < expiry)
     }
 
-    /// Returns whether the credential allows a method. [`super::RpcAccess::allows`] adds the server's own list.
+    /// Returns whether the credential allows a method. [`super::RpcAccess::allows`] also checks the
+    /// server's own list.
     pub fn allows(&self, method: &str) -> bool {
-        self.holds(|methods| methods.allow(method))
+        self.is_valid_and(|methods| methods.allow(method))
     }
 
     /// Returns whether the credential allows every method.
     pub fn allows_all(&self) -> bool {
-        self.holds(AllowedMethods::is_all)
+        self.is_valid_and(AllowedMethods::is_all)
     }
 
-    /// Counts a call, and notes it as a refusal if it is denied.
+    /// Counts a call, and reports it as a refusal if it is denied.
     pub fn count(&self, is_allowed: bool) {
         let token = self.entry.as_ref().and_then(|entry| entry.token.as_ref());
         if let Some(token) = token {
             let counter = if is_allowed {
-                &token.allowed
+                &token.allowed_calls
             } else {
-                &token.denied
+                &token.denied_calls
             };
             counter.inc();
         }
@@ -133,7 +137,7 @@ impl Grant {
     pub async fn withdrawn(&self, needed: Option<&str>) {
         let mut edits = self.entry.as_ref().map(|entry| entry.methods.subscribe());
 
-        while self.holds(|methods| needed.is_none_or(|method| methods.allow(method))) {
+        while self.is_valid_and(|methods| needed.is_none_or(|method| methods.allow(method))) {
             let edited = async {
                 match &mut edits {
                     // Cannot fail: the entry holds the sender.

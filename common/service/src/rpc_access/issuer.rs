@@ -1,7 +1,8 @@
 //! JSON Web Tokens of an outside issuer, such as a company's sign-in service, with the claims that
 //! Besu reads: `exp` and `permissions`.
 //!
-//! As with a token file, only what the key file says now counts. An unreadable one accepts no token.
+//! As with a token file, only the key file's current content counts. While the file is unreadable,
+//! no token is accepted.
 
 mod keys;
 mod provider;
@@ -29,16 +30,17 @@ use super::{
 };
 use crate::refusals::LogThrottle;
 
-/// Longest token, bytes. One with a few hundred groups fits.
+/// The longest token that is accepted. A token that lists a few hundred groups fits.
 const MAX_TOKEN_BYTES: usize = 16 << 10;
-/// How far the issuer's clock may be ahead of ours, seconds. A fresh token would otherwise be refused.
+/// How far the issuer's clock may be ahead of ours, in seconds. Without this allowance, a fresh
+/// token could be refused as not yet valid.
 const MAX_CLOCK_LEAD_S: f64 = 60.0;
-/// Most characters of a subject in the log, as OpenID Connect limits it.
+/// The most characters of a subject that are logged. This is the limit of OpenID Connect.
 const MAX_SUBJECT_CHARS: usize = 255;
-/// Period in which the use of one subject from one address is logged once.
+/// Accepted tokens are logged at most once in this period for each pair of subject and address.
 const USE_LOG_PERIOD: Duration = Duration::from_secs(3_600);
-/// Most such lines in that period.
-const MAX_USE_LINES: usize = 10_000;
+/// The most accepted tokens that are logged in one [`USE_LOG_PERIOD`].
+const MAX_USE_LOG_LINES: usize = 10_000;
 
 /// The values that the claims `iss` and `aud` must have. A claim is not checked if none is given.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +58,8 @@ impl ExpectedClaims {
     }
 }
 
-/// The claims that we judge ourselves. They are parsed later, so that a refusal names the one at fault.
+/// The claims that this module checks, rather than the library. They stay untyped here, so that a
+/// refusal can name the claim that is malformed.
 #[derive(Deserialize)]
 struct Claims {
     #[serde(default)]
@@ -71,13 +74,13 @@ struct Claims {
 
 #[derive(Debug)]
 struct Shared {
-    /// `None` for what can be read only once, such as a pipe.
+    /// `None` if the keys cannot be reloaded, as with a pipe.
     path: Option<PathBuf>,
-    first_content: String,
+    initial_content: String,
     expected: ExpectedClaims,
-    /// Each key with the grant on which its tokens' grants depend.
+    /// Each key with a grant that all of its tokens share. Revoking that grant revokes the tokens.
     keys: RwLock<Vec<(IssuerKey, Grant)>>,
-    use_log: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
+    use_log_throttle: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
 }
 
 /// An issuer whose tokens are accepted. Clones share its keys.
@@ -88,7 +91,7 @@ impl JwtIssuer {
     /// Reads the file with an issuer's public keys.
     ///
     /// # Errors
-    /// When it gives no key, or is a JWKS and `expected` lacks a value.
+    /// When the file has no usable key, or is a JSON Web Key Set and `expected` lacks a value.
     pub fn open(path: &Path, expected: ExpectedClaims) -> Result<Self, KeyFileFault> {
         Self::new(
             reloading::reloadable(path)?,
@@ -113,16 +116,16 @@ impl JwtIssuer {
         provider::install();
         let issuer = Self(Arc::new(Shared {
             path,
-            first_content: content.clone(),
+            initial_content: content.clone(),
             expected,
             keys: RwLock::default(),
-            use_log: Mutex::new(LogThrottle::new(USE_LOG_PERIOD, MAX_USE_LINES)),
+            use_log_throttle: Mutex::new(LogThrottle::new(USE_LOG_PERIOD, MAX_USE_LOG_LINES)),
         }));
         issuer.apply(Ok(content))?;
         Ok(issuer)
     }
 
-    /// Applies each change of the key file; never ends.
+    /// Applies each change of the key file. Never returns.
     pub(super) async fn keep_current(self) {
         let Some(path) = &self.0.path else {
             return std::future::pending().await;
@@ -135,20 +138,21 @@ impl JwtIssuer {
                 tracing::warn!(%file, "the issuer's key file: {fault}; its tokens are refused, and a restart would fail");
             }
         };
-        reloading::follow(path, &self.0.first_content, apply).await;
+        reloading::follow(path, &self.0.initial_content, apply).await;
     }
 
     fn parse_keys(&self, content: &str) -> Result<Vec<IssuerKey>, KeyFileFault> {
         let keys = keys::parse(content)?;
         let ExpectedClaims { issuer, audience } = &self.0.expected;
-        if keys::is_key_set(content) && (issuer.is_none() || audience.is_none()) {
+        let checks_both_claims = issuer.is_some() && audience.is_some();
+        if keys::is_key_set(content) && !checks_both_claims {
             return Err(KeyFileFault::SetWithoutAudience);
         }
         Ok(keys)
     }
 
-    /// Replaces the keys by those of `content`, or by none if it has a fault. That ends the streams of
-    /// every token whose key is gone.
+    /// Replaces the keys with those in `content`, or with none if `content` has a fault. Tokens
+    /// whose key is gone are revoked, which ends their streams.
     fn apply(&self, content: io::Result<String>) -> Result<(), KeyFileFault> {
         let parsed = content
             .map_err(KeyFileFault::from)
@@ -157,16 +161,17 @@ impl JwtIssuer {
         let mut current = self.0.keys.write();
         let mut previous = std::mem::take(&mut *current);
         for key in parsed.iter().flatten() {
+            // An unchanged key keeps its grant, so that the streams of its tokens stay open.
             let grant = match previous.iter().position(|(old, _)| old.is_same_as(key)) {
                 Some(position) => previous.swap_remove(position).1,
                 None => Grant::of_entry(None),
             };
-            grant.set(Some(AllowedMethods::default()));
+            grant.set_methods(Some(AllowedMethods::default()));
             current.push((key.clone(), grant));
         }
 
         for (_, revoked) in previous {
-            revoked.set(None);
+            revoked.set_methods(None);
         }
         parsed.map(drop)
     }
@@ -174,36 +179,41 @@ impl JwtIssuer {
     /// Returns the rights of a token.
     pub(super) fn grant(&self, token: &str, now: SystemTime) -> Result<Grant, Refusal> {
         let (claims, key_grant) = self.verify(token)?;
-        let subject = claims.sub.as_str();
-        let subject = subject.map(|subject| subject.chars().take(MAX_SUBJECT_CHARS).collect());
+        let subject = claims
+            .sub
+            .as_str()
+            .map(|subject| subject.chars().take(MAX_SUBJECT_CHARS).collect());
 
         match claimed_rights(&claims, now) {
             Ok(rights) => Ok(key_grant.limited_by(ClaimedRights { subject, ..rights })),
-            Err(why) => Err(Refusal {
-                why,
+            Err(reason) => Err(Refusal {
+                reason,
                 jwt_subject: subject,
             }),
         }
     }
 
-    /// Checks signature, issuer and audience. Returns the claims, and the grant of the key that signed.
+    /// Checks signature, issuer and audience. Returns the claims, and the signing key's grant.
     fn verify(&self, token: &str) -> Result<(Claims, Grant), Unauthorized> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(Unauthorized::Wrong);
         }
         let header = jsonwebtoken::decode_header(token).map_err(|_| Unauthorized::Wrong)?;
+
         let keys = self.0.keys.read();
         if keys.is_empty() {
             return Err(Unauthorized::NoIssuerKeys);
         }
 
-        // The key decides the algorithm. A token that names another one is tried with no key.
+        // The key decides the algorithm, not the token: a key is skipped if the token names another
+        // algorithm, or another key ID.
         let candidates = keys.iter().filter(|(key, _)| {
             let has_other_id = key.id.is_some() && header.kid.is_some() && key.id != header.kid;
             key.algorithm == header.alg && !has_other_id
         });
         for (key, grant) in candidates {
-            let error = match jsonwebtoken::decode(token, &key.key, &self.validation(key)) {
+            let error = match jsonwebtoken::decode(token, &key.decoding_key, &self.validation(key))
+            {
                 Ok(decoded) => return Ok((decoded.claims, grant.clone())),
                 Err(error) => error,
             };
@@ -218,11 +228,11 @@ impl JwtIssuer {
         let ExpectedClaims { issuer, audience } = &self.0.expected;
         let mut validation = Validation::new(key.algorithm);
 
-        // `claimed_rights` checks the times, by the caller's clock.
+        // `claimed_rights` checks the times, against the `now` that it is given.
         validation.validate_exp = false;
         validation.required_spec_claims.clear();
 
-        // The library passes a token that lacks a claim, unless that claim is required too.
+        // The library accepts a token that lacks `iss` or `aud`, unless the claim is also required.
         if let Some(issuer) = issuer {
             validation.set_issuer(&[issuer]);
             validation.required_spec_claims.insert("iss".to_owned());
@@ -235,10 +245,16 @@ impl JwtIssuer {
         validation
     }
 
-    /// Logs that a subject calls from an address, unless that was done lately.
+    /// Logs that a subject calls from an address, unless the same pair was logged recently.
     pub(super) fn log_use(&self, subject: &str, address: Option<IpAddr>) {
         let key = (subject.to_owned(), address);
-        if self.0.use_log.lock().pass(key, Instant::now()).is_some() {
+        if self
+            .0
+            .use_log_throttle
+            .lock()
+            .pass(key, Instant::now())
+            .is_some()
+        {
             let address = address.map(tracing::field::display);
             tracing::info!(jwt_subject = ?subject, address, "accepted a JSON Web Token");
         }
@@ -257,14 +273,15 @@ fn claim_at_fault(error: &ErrorKind) -> Option<&'static str> {
     }
 }
 
+/// Checks the claims `exp`, `nbf` and `permissions`, and returns the rights that they state.
 fn claimed_rights(claims: &Claims, now: SystemTime) -> Result<ClaimedRights, Unauthorized> {
     let expires_at = claims.exp.as_f64().ok_or(Unauthorized::Claim("exp"))?;
     if expires_at <= unix_seconds(now) {
         return Err(Unauthorized::Expired);
     }
 
-    let has_begun = |start: f64| start <= unix_seconds(now) + MAX_CLOCK_LEAD_S;
-    if !claims.nbf.is_null() && !claims.nbf.as_f64().is_some_and(has_begun) {
+    let is_reached = |not_before: f64| not_before <= unix_seconds(now) + MAX_CLOCK_LEAD_S;
+    if !claims.nbf.is_null() && !claims.nbf.as_f64().is_some_and(is_reached) {
         return Err(Unauthorized::Claim("nbf"));
     }
 

@@ -7,7 +7,7 @@ use super::reading::READING_METHODS;
 /// The entry of a list that stands for all [`READING_METHODS`].
 const READ: &str = "read";
 /// The prefixes of all methods.
-const GROUPS: [&str; 11] = [
+const NAMESPACES: [&str; 11] = [
     "axolotl_",
     "debug_",
     "erigon_",
@@ -25,9 +25,9 @@ const GROUPS: [&str; 11] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedMethods(Option<BTreeSet<String>>);
 
-/// Why a text names no methods.
+/// The error for a text that is not a valid list of methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected `*`, `read`, or methods and prefixes, such as eth_,net_version; methods start with {}", GROUPS.join(", "))]
+#[error("expected `*`, `read`, or methods and prefixes, such as eth_,net_version; methods start with {}", NAMESPACES.join(", "))]
 pub struct NoMethods;
 
 impl FromStr for AllowedMethods {
@@ -44,24 +44,35 @@ impl FromStr for AllowedMethods {
             names.extend(READING_METHODS.iter().copied().map(str::to_owned));
         }
 
-        let is_name = |name: &String| {
-            let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-            name.find('_').is_some_and(|at| at > 0) && name.bytes().all(is_part)
+        let is_well_formed = |name: &String| {
+            let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+            let has_namespace = name.find('_').is_some_and(|index| index > 0);
+            has_namespace && name.bytes().all(is_name_byte)
         };
-        // Other clients' groups, such as `admin_`, do no harm beside ours; `ETH_` is a mistake.
-        let is_ours = |name: &str| GROUPS.iter().any(|group| name.starts_with(group));
+        let is_ours = |name: &str| {
+            NAMESPACES
+                .iter()
+                .any(|namespace| name.starts_with(namespace))
+        };
         let is_miscased = |name: &String| !is_ours(name) && is_ours(&name.to_lowercase());
-        let allows_some = names.iter().any(|name| is_ours(name));
-        match names.iter().all(is_name) && allows_some && !names.iter().any(is_miscased) {
-            true => Ok(Self(Some(names))),
-            false => Err(NoMethods),
+
+        // Namespaces of other Ethereum clients, such as `admin_`, are harmless as long as the list
+        // also has one of ours. One of ours in the wrong case, such as `ETH_`, is a mistake.
+        let is_valid = names.iter().all(is_well_formed)
+            && names.iter().any(|name| is_ours(name))
+            && !names.iter().any(is_miscased);
+        if is_valid {
+            Ok(Self(Some(names)))
+        } else {
+            Err(NoMethods)
         }
     }
 }
 
 impl AllowedMethods {
-    /// Reads Besu's claim `permissions`, whose entries are `*:*`, `eth:*` or `eth:blockNumber`. Any other entry allows
-    /// nothing. Returns `None` if no entry has such a form.
+    /// Reads Besu's claim `permissions`, whose entries look like `*:*`, `eth:*` or
+    /// `eth:blockNumber`. Any other entry allows nothing. Returns `None` if no entry has such a
+    /// form.
     pub(super) fn of_permissions<'a>(entries: impl Iterator<Item = &'a str>) -> Option<Self> {
         let is_word = |text: &str| text.starts_with(|first: char| first.is_ascii_alphanumeric());
 
@@ -69,11 +80,11 @@ impl AllowedMethods {
         for entry in entries {
             match entry.split_once(':') {
                 Some(("*", "*")) => return Some(Self(None)),
-                Some((group, "*")) if is_word(group) => {
-                    names.insert(format!("{group}_"));
+                Some((namespace, "*")) if is_word(namespace) => {
+                    names.insert(format!("{namespace}_"));
                 }
-                Some((group, method)) if is_word(group) && is_word(method) => {
-                    names.insert(format!("{group}_{method}"));
+                Some((namespace, method)) if is_word(namespace) && is_word(method) => {
+                    names.insert(format!("{namespace}_{method}"));
                 }
                 _ => {}
             }
@@ -88,9 +99,10 @@ impl AllowedMethods {
 
     /// Returns the entries that are neither a prefix nor a method that `exists`.
     pub fn unknown(&self, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
-        let names = self.0.iter().flatten();
-        names
-            .filter(|name| !GROUPS.contains(&name.as_str()) && !exists(name))
+        self.0
+            .iter()
+            .flatten()
+            .filter(|name| !NAMESPACES.contains(&name.as_str()) && !exists(name))
             .map(|name| UnknownMethod {
                 name: name.clone(),
                 line: None,
@@ -101,19 +113,20 @@ impl AllowedMethods {
     /// Returns whether a method may be called.
     pub fn allow(&self, method: &str) -> bool {
         self.0.as_ref().is_none_or(|names| {
-            // A prefix ends where the name of its group does.
-            let group = method.find('_').map(|end| &method[..=end]);
-            names.contains(method) || group.is_some_and(|group| names.contains(group))
+            // A prefix matches only a whole namespace, up to and including the first `_`.
+            let namespace = method.find('_').map(|end| &method[..=end]);
+            names.contains(method) || namespace.is_some_and(|namespace| names.contains(namespace))
         })
     }
 }
 
-/// An entry of an allow list that allows nothing. It is no error, because the list may be meant for a later release.
+/// An entry of an allow list that matches no method. Such an entry is not an error, because the
+/// list may be meant for a later release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownMethod {
     /// The entry.
     pub name: String,
-    /// Its line in a token file, from 1.
+    /// The entry's line in a token file, counted from 1.
     pub line: Option<usize>,
 }
 

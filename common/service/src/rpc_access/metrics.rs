@@ -14,6 +14,7 @@ struct CallLabels {
     outcome: &'static str,
 }
 
+/// Returns the labels of a token's allowed and denied calls, in that order.
 fn labels(name: &str) -> [CallLabels; 2] {
     ["allowed", "denied"].map(|outcome| CallLabels {
         token: name.to_owned(),
@@ -25,20 +26,23 @@ fn labels(name: &str) -> [CallLabels; 2] {
 #[derive(Debug, Default)]
 pub struct TokenMetrics {
     calls: Family<CallLabels, Counter>,
-    pub(super) valid: Gauge,
+    pub(super) is_file_valid: Gauge,
 }
 
 impl TokenMetrics {
-    /// Returns a name with the counters of its allowed and denied calls.
-    pub(super) fn counted(&self, name: &str) -> CountedToken {
-        let [allowed, denied] = labels(name).map(|labels| self.calls.get_or_create_owned(&labels));
+    /// Returns the counters for a token name, and creates their time series if necessary.
+    pub(super) fn counted_token(&self, name: &str) -> CountedToken {
+        let [allowed_calls, denied_calls] =
+            labels(name).map(|labels| self.calls.get_or_create_owned(&labels));
+
         CountedToken {
             name: name.to_owned(),
-            allowed,
-            denied,
+            allowed_calls,
+            denied_calls,
         }
     }
 
+    /// Removes the time series of a token name.
     pub(super) fn remove(&self, name: &str) {
         for labels in labels(name) {
             self.calls.remove(&labels);
@@ -57,7 +61,7 @@ impl TokenMetrics {
             "axolotl_rpc_token_file_valid",
             &[],
             "0 while the token file is unreadable, empty or has an invalid line, else 1; absent without one",
-            self.valid.clone(),
+            self.is_file_valid.clone(),
         );
     }
 }

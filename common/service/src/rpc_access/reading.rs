@@ -1,9 +1,10 @@
 //! What the word `read` stands for in a list of methods.
 
-/// The methods that only read. Each is listed by name, so that a new method is in no token's
-/// rights until somebody has judged it.
+/// The methods that only read. Each is listed by name, so that `read` does not allow a new method
+/// until somebody has confirmed that it only reads.
 ///
-/// Left out are those that send, sign or approve, and `axolotl_sync`, which copies the whole chain.
+/// The list omits methods that send, sign or approve, and `axolotl_sync`, which copies the whole
+/// chain.
 pub(super) const READING_METHODS: &[&str] = &[
     "axolotl_getCommitCertificate",
     "axolotl_getEpochRecords",

@@ -1,4 +1,4 @@
-//! Follows the edits of a file with credentials.
+//! Reloads a file of credentials when it changes.
 
 use std::{
     fs, io,
@@ -10,11 +10,12 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::user_file;
 
-/// Largest file, bytes: 4 KiB for each token of a full one.
+/// The largest file that is read. It allows 4 KiB for each token of a full token file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// Interval at which the file is read. Contents are compared, because times and sizes miss some edits.
+/// Interval at which the file is read. Contents are compared, because modification times and sizes
+/// miss some edits.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for an editor to finish saving, so that the empty file in between disconnects nobody.
+/// Time for an editor to finish saving, so that a briefly empty file disconnects nobody.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Reads a file once. It may be a pipe.
@@ -22,8 +23,8 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
     user_file::read_up_to(path, MAX_FILE_BYTES)
 }
 
-/// Reads a file, unless it is a pipe. Opening that would block for ever, with the previous
-/// credentials in force.
+/// Reads a regular file, and refuses anything else. Opening a pipe would block forever, and leave
+/// the previous credentials in force.
 pub(super) fn read_regular(path: &Path) -> io::Result<String> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
@@ -31,24 +32,28 @@ pub(super) fn read_regular(path: &Path) -> io::Result<String> {
     read(path)
 }
 
-/// Returns the path if it can be read again.
+/// Returns the path if it names a regular file, which unlike a pipe can be read again.
 pub(super) fn reloadable(path: &Path) -> io::Result<Option<PathBuf>> {
     Ok(fs::metadata(path)?.is_file().then(|| path.to_owned()))
 }
 
-/// Calls `apply` whenever a file, which had the content `first`, changes or becomes unreadable.
-/// Never ends.
-pub(super) async fn follow(path: &Path, first: &str, mut apply: impl FnMut(io::Result<String>)) {
-    let mut applied = Some(first.to_owned());
+/// Calls `apply` whenever a file changes or becomes unreadable. Never returns.
+pub(super) async fn follow(
+    path: &Path,
+    initial_content: &str,
+    mut apply: impl FnMut(io::Result<String>),
+) {
+    // `None` while the file is unreadable.
+    let mut applied_content = Some(initial_content.to_owned());
     loop {
         sleep(RELOAD_INTERVAL).await;
-        if read_again(path.to_owned()).await.ok() == applied {
+        if read_again(path.to_owned()).await.ok() == applied_content {
             continue;
         }
 
         sleep(SETTLE_INTERVAL).await;
         let content = read_again(path.to_owned()).await;
-        applied = content.as_ref().ok().cloned();
+        applied_content = content.as_ref().ok().cloned();
         apply(content);
     }
 }

@@ -1,6 +1,7 @@
-//! The warning of a server that gets a private chain with a token, and passes it on without one.
+//! The warning for a server that fetches a private chain with a token, but serves it without one.
 //!
-//! It never stops a start: a public endpoint may be intended, and a container listens on all of its own addresses.
+//! The warning never prevents a start: a public endpoint may be intended, and a container listens
+//! on all of its own addresses.
 
 use std::{fmt, net::IpAddr};
 
@@ -8,7 +9,8 @@ use reqwest::Url;
 
 use super::RpcAccess;
 
-/// A server that republishes a private chain. `config check`, `doctor` and its log show this text.
+/// The warning that a server republishes a private chain. It is shown by `config check`, by
+/// `doctor` and in the server's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Republishing {
     address: IpAddr,
@@ -17,15 +19,15 @@ pub struct Republishing {
 
 /// How a follower or a gateway gets its chain, and to whom it serves it.
 pub struct Exposure<'a> {
-    /// Whether it has a token file for its sources.
+    /// Whether the server has a token file for its sources.
     pub sends_token: bool,
-    /// The URLs of its sources, as far as the settings name them.
+    /// The URLs of the server's sources, as far as the settings name them.
     pub sources: Vec<&'a Url>,
     /// The address that JSON-RPC listens on.
     pub address: IpAddr,
-    /// What it asks of its own clients.
+    /// The credentials that the server requires of its own clients.
     pub access: &'a RpcAccess,
-    /// The setting that would make it ask for a token.
+    /// The setting that would make the server ask for a token.
     pub token_setting: &'static str,
 }
 

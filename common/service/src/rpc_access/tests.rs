@@ -38,7 +38,7 @@ fn without_settings_everybody_may_call_everything() {
 }
 
 #[test]
-fn a_token_or_a_new_jwt_opens() {
+fn a_token_or_a_fresh_jwt_is_admitted() {
     let access = RpcAccess {
         token: Some("a-token-of-clients".parse().unwrap()),
         jwt: Some(SECRET.parse().unwrap()),
@@ -87,7 +87,7 @@ fn a_token_or_a_new_jwt_opens() {
 }
 
 #[test]
-fn a_call_needs_the_servers_list_and_its_tokens() {
+fn a_call_must_be_allowed_by_both_the_server_and_the_token() {
     let access = RpcAccess {
         token: Some("shop secret-of-the-shop eth_,debug_".parse().unwrap()),
         methods: "eth_,net_".parse().unwrap(),
@@ -138,7 +138,7 @@ fn basic(credentials: &str) -> HeaderMap {
 }
 
 #[test]
-fn a_secret_is_a_password_under_any_name() {
+fn a_secret_is_accepted_as_a_basic_password_with_any_user_name() {
     let access = RpcAccess {
         token: Some("shop a:secret/of+100%25= eth_".parse().unwrap()),
         ..RpcAccess::default()

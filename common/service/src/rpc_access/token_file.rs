@@ -1,7 +1,8 @@
-//! The tokens of a running server, which follow their file.
+//! The tokens of a running server, which are reloaded when their file changes.
 //!
-//! Only what the file says now counts: an invalid line grants nothing, nor does a file that cannot be read. Keeping the
-//! previous tokens, as is done for certificates, would keep one that the same edit was meant to revoke.
+//! Only the file's current content counts: an invalid line grants nothing, nor does a file that
+//! cannot be read. Falling back to the previous tokens, as is done for certificates, would keep a
+//! token that the same edit was meant to revoke.
 
 use std::{
     fmt, io,
@@ -28,8 +29,8 @@ pub fn read_client_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
     read_outgoing(path, TokenFormat::Methods)
 }
 
-/// Returns the token that a client with this file of admin or read tokens sends: the first that is not limited, or else
-/// the first.
+/// Returns the token that a client with this file of admin or read tokens sends: the first token
+/// without a scope, or else the first token.
 ///
 /// # Errors
 /// When the file cannot be read or has no valid line.
@@ -43,7 +44,8 @@ fn read_outgoing(path: &Path, format: TokenFormat) -> Result<BearerToken, TokenF
     secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
 }
 
-/// Returns the entries of a file that match no method. Leaves a pipe unread, and faults to [`TokenFile::open`].
+/// Returns the entries of a file that match no method. Does not read a pipe, and ignores faults,
+/// which [`TokenFile::open`] reports.
 pub fn unknown_methods(path: &Path, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
     TokenList::parse(
         &read_regular(path).unwrap_or_default(),
@@ -52,14 +54,14 @@ pub fn unknown_methods(path: &Path, exists: fn(&str) -> bool) -> Vec<UnknownMeth
     .unknown_methods(exists)
 }
 
-/// Whose a token is, and what it allows.
+/// Who holds a token, and what the token allows.
 #[derive(Clone, Debug)]
 pub struct TokenHolder {
-    /// The name in its line.
+    /// The name on the token's line.
     pub name: String,
     /// The job to which an admin token is limited.
     pub scope: Option<AdminScope>,
-    /// Its rights, which end when the line is deleted, or gets another name or scope.
+    /// The token's rights, which end when its line is deleted, or gets another name or scope.
     pub grant: Grant,
 }
 
@@ -69,18 +71,18 @@ struct Entry {
 }
 
 #[derive(Default)]
-struct Current {
+struct CurrentTokens {
     entries: Vec<Entry>,
+    /// The token to send to another server that has the same file.
     outgoing: Option<BearerToken>,
 }
 
 struct Inner {
-    /// `None` for what can be read only once, such as a pipe.
+    /// `None` if the tokens cannot be reloaded, as with a pipe.
     path: Option<PathBuf>,
-    /// The content at the start.
-    first: String,
+    initial_content: String,
     format: TokenFormat,
-    current: RwLock<Current>,
+    current: RwLock<CurrentTokens>,
     metrics: TokenMetrics,
 }
 
@@ -130,49 +132,52 @@ impl TokenFile {
 
     fn new(
         path: Option<PathBuf>,
-        first: String,
+        content: String,
         format: TokenFormat,
     ) -> Result<Self, TokenFileFault> {
         let file = Self(Arc::new(Inner {
             path,
-            first: first.clone(),
+            initial_content: content.clone(),
             format,
             current: RwLock::default(),
             metrics: TokenMetrics::default(),
         }));
-        file.apply(Ok(first))?;
+        file.apply(Ok(content))?;
         Ok(file)
     }
 
-    /// Returns the rights of a secret. An admin token with a scope has none here: only [`Self::holder_shown`] finds it.
+    /// Returns the rights of a secret. An admin token with a scope gets `None`, because only
+    /// [`Self::holder_shown`] accepts such a token.
     pub fn grant(&self, shown: &str) -> Option<Grant> {
         self.find(shown, |holder| {
             holder.scope.is_none().then(|| holder.grant.clone())
         })?
     }
 
-    /// Returns the holder of the bearer token that a request shows, if it is one of these. The caller must check its scope.
+    /// Returns the holder of a request's bearer token, if the token is in this file. The caller
+    /// must check the holder's scope.
     pub fn holder_shown(&self, headers: &HeaderMap) -> Option<TokenHolder> {
         self.find(bearer::shown(headers)?, TokenHolder::clone)
     }
 
-    /// Returns the rights of the bearer token that a request shows, if it is one of these.
+    /// Returns the rights of a request's bearer token, if the token is in this file.
     pub fn grant_shown(&self, headers: &HeaderMap) -> Option<Grant> {
         self.grant(bearer::shown(headers)?)
     }
 
-    /// Returns whether a request shows one of these tokens as its bearer token.
+    /// Returns whether a request's bearer token is in this file and has no scope.
     pub fn is_shown(&self, headers: &HeaderMap) -> bool {
         self.grant_shown(headers).is_some()
     }
 
-    /// Compares a secret with every token, each in constant time.
-    fn find<T>(&self, shown: &str, part: impl Fn(&TokenHolder) -> T) -> Option<T> {
+    /// Returns `extract` of a secret's holder. Compares the secret with every token, each in
+    /// constant time, even after a match.
+    fn find<T>(&self, shown: &str, extract: impl Fn(&TokenHolder) -> T) -> Option<T> {
         let current = self.0.current.read();
         let mut found = None;
         for entry in &current.entries {
             if entry.secret.matches(shown) {
-                found = Some(part(&entry.holder));
+                found = Some(extract(&entry.holder));
             }
         }
         found
@@ -199,28 +204,30 @@ impl TokenFile {
         &self.0.metrics
     }
 
-    /// Applies each change of a file that lists no methods; never ends.
+    /// Applies each change of a file that lists no methods. Never returns.
     pub async fn follow(self) {
         self.keep_current(|_| true).await;
     }
 
-    /// Applies each change of the file, and warns of entries for which no method `exists`; never ends.
+    /// Applies each change of the file, and warns of listed methods for which `exists` returns
+    /// false. Never returns.
     pub async fn keep_current(self, exists: fn(&str) -> bool) {
-        let warn = |content: &str| {
+        let warn_of_unknown_methods = |content: &str| {
             let file = self.0.path.as_deref().and_then(Path::to_str);
             for unknown in TokenList::parse(content, self.0.format).unknown_methods(exists) {
                 tracing::warn!(file, "the token file {unknown}");
             }
         };
+
         let Some(path) = &self.0.path else {
-            // A regular file was checked with the settings.
-            warn(&self.0.first);
+            // The settings check warns about a regular file, but it does not read a pipe.
+            warn_of_unknown_methods(&self.0.initial_content);
             return std::future::pending().await;
         };
 
         let file = path.display();
         let apply = |content: io::Result<String>| {
-            warn(content.as_deref().unwrap_or_default());
+            warn_of_unknown_methods(content.as_deref().unwrap_or_default());
             match self.apply(content) {
                 Ok(()) => tracing::info!(%file, "reloaded the tokens"),
                 Err(fault) => {
@@ -228,51 +235,62 @@ impl TokenFile {
                 }
             }
         };
-        reloading::follow(path, &self.0.first, apply).await;
+        reloading::follow(path, &self.0.initial_content, apply).await;
     }
 
-    /// Replaces the tokens by the valid lines of `content`, even if it has a fault, which is returned.
+    /// Replaces the tokens with the valid lines of `content`, even if other lines are invalid.
+    /// Returns the first fault.
     fn apply(&self, content: io::Result<String>) -> Result<(), TokenFileFault> {
         let list = match content {
-            Ok(content) if content.trim() == self.0.first.trim() => {
+            Ok(content) if content.trim() == self.0.initial_content.trim() => {
                 TokenList::parse_at_start(&content, self.0.format)
             }
-            // A `#` that an edit put before the only secret revokes it.
+            // After an edit, `#` always starts a comment. Otherwise commenting out the only secret
+            // would turn the comment into a valid secret.
             Ok(content) => TokenList::parse(&content, self.0.format),
             Err(error) => TokenList {
                 tokens: Vec::new(),
                 fault: Some(error.into()),
             },
         };
+
         let metrics = &self.0.metrics;
         let mut current = self.0.current.write();
         current.outgoing = list.outgoing().map(|token| token.secret.clone());
+
+        // A token whose name, scope and secret are unchanged keeps its grant, so that its streams
+        // stay open.
         let mut previous = std::mem::take(&mut current.entries);
         for token in list.tokens {
-            let (name, secret, scope) = (token.name, token.secret, token.scope);
+            let name = token.name;
+            let secret = token.secret;
+            let scope = token.scope;
+
             let is_same = |old: &Entry| {
                 old.holder.name == name
                     && old.holder.scope == scope
                     && old.secret.matches(secret.reveal())
             };
             let grant = match previous.iter().position(is_same) {
-                Some(at) => previous.swap_remove(at).holder.grant,
-                None => Grant::of_entry(Some(metrics.counted(&name))),
+                Some(index) => previous.swap_remove(index).holder.grant,
+                None => Grant::of_entry(Some(metrics.counted_token(&name))),
             };
-            grant.set(Some(token.methods));
+            grant.set_methods(Some(token.methods));
 
             let holder = TokenHolder { name, scope, grant };
             current.entries.push(Entry { secret, holder });
         }
 
+        // Revoke the remaining tokens. A name keeps its metrics while any token still has it.
         for revoked in previous.into_iter().map(|entry| entry.holder) {
-            revoked.grant.set(None);
+            revoked.grant.set_methods(None);
             let has_name = |entry: &Entry| entry.holder.name == revoked.name;
             if !current.entries.iter().any(has_name) {
                 metrics.remove(&revoked.name);
             }
         }
-        metrics.valid.set(i64::from(list.fault.is_none()));
+
+        metrics.is_file_valid.set(i64::from(list.fault.is_none()));
         list.fault.map_or(Ok(()), Err)
     }
 }

@@ -1,18 +1,22 @@
-//! The format of a token file: a line `NAME SECRET METHODS` for each token, and comments from a `#` that starts a word.
+//! The format of a token file: a line `NAME SECRET METHODS` for each token. A word that starts with
+//! `#` begins a comment.
 //!
-//! The first token may be a secret alone, which may call everything. No other part is optional, and a name is shorter than
-//! any secret, so that a line which lost a part neither gains methods nor makes its public name a secret.
+//! The first token may be a secret alone, which may call everything. No other part is optional, and
+//! a name is shorter than any secret. So a line that lost a part by mistake can neither gain
+//! methods nor turn its public name into a secret.
 //!
-//! The lines of admin and read tokens may end after the secret. An admin token's line may name an [`AdminScope`] there.
+//! The lines of admin and read tokens may end after the secret. An admin token's line may name an
+//! [`AdminScope`] there.
 
 use std::io;
 
 use super::{AllowedMethods, NoMethods, UnknownMethod};
 use crate::bearer::{BearerToken, MIN_TOKEN_LEN, NoToken};
 
-/// Most tokens of a file: each request is compared with all of them, and each name has two time series.
+/// The most tokens in a file. There is a limit because each request is compared with every token,
+/// and each name has two time series.
 const MAX_TOKENS: usize = 256;
-/// Most characters of a name.
+/// The longest name. It is too short to be taken for a secret.
 const MAX_NAME_LEN: usize = MIN_TOKEN_LEN - 1;
 /// The name of a secret that stands alone.
 const DEFAULT_NAME: &str = "default";
@@ -28,7 +32,7 @@ pub enum TokenFormat {
     Admin,
 }
 
-/// The one job to which an admin token is limited. The registry lists the routes of each.
+/// The one job to which an admin token is limited. The registry lists the routes of each scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminScope {
     /// Taking backups, and keeping an archive.
@@ -38,7 +42,7 @@ pub enum AdminScope {
 }
 
 impl AdminScope {
-    /// Returns its word in a token file.
+    /// Returns the scope's keyword in a token file.
     pub fn word(self) -> &'static str {
         match self {
             Self::Archive => "archive",
@@ -47,31 +51,32 @@ impl AdminScope {
     }
 
     fn of_word(word: &str) -> Option<Self> {
-        let mut scopes = [Self::Archive, Self::Audit].into_iter();
-        scopes.find(|scope| scope.word() == word)
+        [Self::Archive, Self::Audit]
+            .into_iter()
+            .find(|scope| scope.word() == word)
     }
 }
 
-/// What is wrong with a token file. Never quotes the file.
+/// What is wrong with a token file. The messages never quote the file's content.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFileFault {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It has only comments and blank lines.
+    /// The file has only comments and blank lines.
     #[error("no token in it; expected a secret, or lines of NAME SECRET METHODS")]
     Empty,
-    /// A line is no token.
+    /// A line is invalid.
     #[error("line {line}: {fault}")]
     Line {
-        /// Its number, from 1.
+        /// The line's number, counted from 1.
         line: usize,
         /// Cause.
         fault: TokenLineFault,
     },
 }
 
-/// Why a line is no token.
+/// Why a line of a token file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenLineFault {
     /// A part is missing.
@@ -94,7 +99,7 @@ pub enum TokenLineFault {
     /// The methods are malformed.
     #[error("{0}")]
     Methods(NoMethods),
-    /// Deleting one of two such lines would revoke nothing.
+    /// An earlier line has the same secret, so deleting only one of the two would revoke nothing.
     #[error("an earlier line has the same secret")]
     Repeated,
     /// The file is full.
@@ -102,7 +107,7 @@ pub enum TokenLineFault {
     TooMany,
 }
 
-/// One line.
+/// A valid line of a token file.
 #[derive(Debug)]
 pub(super) struct NamedToken {
     pub(super) line: usize,
@@ -120,11 +125,13 @@ pub(super) struct TokenList {
 }
 
 impl TokenList {
-    /// As [`Self::parse`], but a file of one word is a secret even if it starts with `#`, as a generated password may.
+    /// Parses the content that a file has at startup. Unlike [`Self::parse`], it takes a file of
+    /// one word as a secret even if the word starts with `#`, as a generated password may.
     pub(super) fn parse_at_start(content: &str, format: TokenFormat) -> Self {
         let Ok(secret) = content.parse::<BearerToken>() else {
             return Self::parse(content, format);
         };
+
         let token = NamedToken {
             line: 1,
             name: DEFAULT_NAME.to_owned(),
@@ -142,27 +149,34 @@ impl TokenList {
         let mut list = Self::default();
         for (line, text) in (1_usize..).zip(content.lines()) {
             // Concatenated files keep their byte order marks.
-            let words = text.trim_start_matches('\u{feff}').split_whitespace();
-            let words: Vec<&str> = words.take_while(|word| !word.starts_with('#')).collect();
-            if let Err(fault) = list.add(line, &words, format) {
+            let words: Vec<&str> = text
+                .trim_start_matches('\u{feff}')
+                .split_whitespace()
+                .take_while(|word| !word.starts_with('#'))
+                .collect();
+
+            if let Err(fault) = list.add_line(line, &words, format) {
                 list.fault
                     .get_or_insert(TokenFileFault::Line { line, fault });
             }
         }
+
         if list.tokens.is_empty() {
             list.fault.get_or_insert(TokenFileFault::Empty);
         }
         list
     }
 
-    fn add(
+    /// Validates the words of a line, and adds its token. A line without words is skipped.
+    fn add_line(
         &mut self,
         line: usize,
         words: &[&str],
         format: TokenFormat,
     ) -> Result<(), TokenLineFault> {
         let is_first = self.tokens.is_empty() && self.fault.is_none();
-        let (is_plain, is_admin) = (format != TokenFormat::Methods, format == TokenFormat::Admin);
+        let lists_no_methods = format != TokenFormat::Methods;
+        let is_admin = format == TokenFormat::Admin;
         let scope = match words {
             [_, _, word] if is_admin => AdminScope::of_word(word),
             _ => None,
@@ -171,32 +185,38 @@ impl TokenList {
         let (name, secret, methods) = match words {
             [] => return Ok(()),
             [secret] if is_first => (DEFAULT_NAME, *secret, "*".to_owned()),
-            [name, secret] | [name, secret, "*"] if is_plain => (*name, *secret, "*".to_owned()),
+            [name, secret] | [name, secret, "*"] if lists_no_methods => {
+                (*name, *secret, "*".to_owned())
+            }
             [name, secret, _] if scope.is_some() => (*name, *secret, "*".to_owned()),
             _ if is_admin => return Err(TokenLineFault::AdminForm),
-            _ if is_plain => return Err(TokenLineFault::PlainForm),
+            _ if lists_no_methods => return Err(TokenLineFault::PlainForm),
             [_] | [_, _] => return Err(TokenLineFault::Form),
             [name, secret, methods @ ..] => (*name, *secret, methods.join(" ")),
         };
-        // The text format of metrics needs no escapes for these.
-        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if name.len() > MAX_NAME_LEN || !name.bytes().all(is_part) {
+
+        // A name becomes a metric label, so allow only characters that need no escaping there.
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if name.len() > MAX_NAME_LEN || !name.bytes().all(is_name_byte) {
             return Err(TokenLineFault::Name);
         }
-        // The secret is missing, and anybody could guess what stands in its place.
-        if secret
+
+        // If the secret was left out, a method takes its place, and anybody could guess that.
+        let is_secret_missing = secret
             .trim_end_matches(',')
             .parse::<AllowedMethods>()
-            .is_ok()
-        {
+            .is_ok();
+        if is_secret_missing {
             return Err(TokenLineFault::Form);
         }
+
         if self.tokens.len() == MAX_TOKENS {
             return Err(TokenLineFault::TooMany);
         }
         if self.tokens.iter().any(|token| token.secret.matches(secret)) {
             return Err(TokenLineFault::Repeated);
         }
+
         self.tokens.push(NamedToken {
             line,
             name: name.to_owned(),
@@ -213,20 +233,25 @@ impl TokenList {
 
     /// Returns the entries of all tokens that match no method.
     pub(super) fn unknown_methods(&self, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
-        let of_token = |token: &NamedToken| {
-            let (unknown, line) = (token.methods.unknown(exists), Some(token.line));
-            unknown
+        let unknown_methods_of = |token: &NamedToken| {
+            let line = Some(token.line);
+            token
+                .methods
+                .unknown(exists)
                 .into_iter()
                 .map(move |entry| UnknownMethod { line, ..entry })
         };
-        self.tokens.iter().flat_map(of_token).collect()
+        self.tokens.iter().flat_map(unknown_methods_of).collect()
     }
 
-    /// Returns the token that a client with this file sends: the first that may call everything, or else the first.
+    /// Returns the token that a client with this file sends: the first token that may call
+    /// everything, or else the first token.
     pub(super) fn outgoing(&self) -> Option<&NamedToken> {
         let is_unlimited = |token: &&NamedToken| token.methods.is_all() && token.scope.is_none();
-        let unlimited = self.tokens.iter().find(is_unlimited);
-        unlimited.or(self.tokens.first())
+        self.tokens
+            .iter()
+            .find(is_unlimited)
+            .or(self.tokens.first())
     }
 }
 

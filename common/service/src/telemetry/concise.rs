@@ -12,10 +12,11 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
-/// A line with this field repeats another one, or reports a passing state.
+/// A line with this field repeats another line, or reports a transient state.
 const MINOR: &str = "minor";
 
-/// Leaves out spans and minor lines. An error keeps its spans, for the request id, and `debug` shows everything.
+/// A format that omits spans and minor lines. An error keeps its spans, which carry the request id.
+/// With the filter at `debug` or `trace`, nothing is omitted.
 pub(super) struct Concise(pub(super) Format);
 
 impl<S, N> FormatEvent<S, N> for Concise
@@ -30,12 +31,14 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let level = *event.metadata().level();
-        if level == Level::ERROR || LevelFilter::current() > LevelFilter::INFO {
+        let needs_full_format = level == Level::ERROR || LevelFilter::current() > LevelFilter::INFO;
+        if needs_full_format {
             return self.0.format_event(context, writer, event);
         }
         if event.metadata().fields().field(MINOR).is_some() {
             return Ok(());
         }
+
         SystemTime.format_time(&mut writer)?;
         write!(writer, " {level:>5} ")?;
         context.format_fields(writer.by_ref(), event)?;

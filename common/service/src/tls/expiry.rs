@@ -1,4 +1,4 @@
-//! The end of a server's certificate, as a metric.
+//! The expiry of a server's certificate, as metrics.
 
 use std::{
     sync::atomic::AtomicU64,
@@ -15,14 +15,15 @@ use rustls::sign::CertifiedKey;
 
 use super::fields;
 
-/// A certificate is due for renewal this long before it expires, or a third of its lifetime if that is less.
-const NOTICE_S: u64 = 30 * 86_400;
+/// A certificate is due for renewal this long before it expires, or a third of its lifetime if that
+/// is less.
+const RENEWAL_NOTICE_S: u64 = 30 * 86_400;
 
-/// When the certificate ends that new connections get. Clones share it.
+/// When the certificate in use expires, and when it is due for renewal. Clones share the gauges.
 #[derive(Clone, Debug, Default)]
 pub struct Expiry {
-    pub(super) end: Gauge<u64, AtomicU64>,
-    renewal: Gauge<u64, AtomicU64>,
+    pub(super) expires_at_s: Gauge<u64, AtomicU64>,
+    renewal_due_at_s: Gauge<u64, AtomicU64>,
 }
 
 impl Expiry {
@@ -32,31 +33,40 @@ impl Expiry {
             "axolotl_certificate_expiry_timestamp_seconds",
             &[],
             "End of the certificate that new connections get, seconds since 1970; absent without TLS",
-            self.end.clone(),
-);
-        catalog.gauge("axolotl_certificate_renewal_timestamp_seconds", &[], "When that certificate is due for renewal: 30 days or a third of its lifetime before its end, whichever is less", self.renewal.clone());
+            self.expires_at_s.clone(),
+        );
+        catalog.gauge(
+            "axolotl_certificate_renewal_timestamp_seconds",
+            &[],
+            "When that certificate is due for renewal: 30 days or a third of its lifetime before its end, whichever is less",
+            self.renewal_due_at_s.clone(),
+        );
     }
 
     /// Returns when the certificate expires, if it is due for renewal.
     pub fn due(&self, now: SystemTime) -> Option<SystemTime> {
-        let [end, renewal] = [&self.end, &self.renewal]
-            .map(|time| SystemTime::UNIX_EPOCH + Duration::from_secs(time.get()));
-        (end > SystemTime::UNIX_EPOCH && now >= renewal).then_some(end)
+        let [expires_at, renewal_due_at] = [&self.expires_at_s, &self.renewal_due_at_s]
+            .map(|gauge| SystemTime::UNIX_EPOCH + Duration::from_secs(gauge.get()));
+
+        let is_expiry_known = expires_at > SystemTime::UNIX_EPOCH;
+        (is_expiry_known && now >= renewal_due_at).then_some(expires_at)
     }
 
-    /// Notes another certificate. Only the server's own counts: chains keep old certificates of CAs for old clients.
-    pub(super) fn follow(&self, certified: &CertifiedKey) {
+    /// Updates the gauges for a new certificate chain. Only the server's own certificate counts,
+    /// because chains keep old CA certificates for old clients.
+    pub(super) fn update(&self, certified: &CertifiedKey) {
         let (start, end) = validity_of(certified).unwrap_or_default();
-        self.renewal.set(renewal(start, end));
-        self.end.set(end);
+        self.renewal_due_at_s.set(renewal(start, end));
+        self.expires_at_s.set(end);
     }
 }
 
+/// Returns when a certificate is due for renewal. All times are in seconds since 1970.
 fn renewal(start: u64, end: u64) -> u64 {
-    end - NOTICE_S.min(end.saturating_sub(start) / 3)
+    end - RENEWAL_NOTICE_S.min(end.saturating_sub(start) / 3)
 }
 
-/// Returns the start and end of the validity, seconds since 1970.
+/// Returns the start and end of the validity, in seconds since 1970.
 fn validity_of(certified: &CertifiedKey) -> Option<(u64, u64)> {
     let [start, end] = fields::validity(certified.cert.first()?)?;
     // A start before 1970 does not decode.

@@ -148,7 +148,7 @@ async fn a_certificate_is_renewed_while_a_connection_stays_open() {
     let mut old = authority.connect(running.address).await.unwrap();
     assert!(ask(&mut old).await.starts_with("HTTP/1.1 200"));
     assert!(!running.tls.reload().unwrap(), "nothing has changed");
-    let end = || running.tls.expiry().end.get();
+    let end = || running.tls.expiry().expires_at_s.get();
     assert_eq!(end(), END_OF_4000);
 
     authority.issue(running.directory.path(), NAME, 4001);
@@ -182,7 +182,7 @@ fn the_expiry_is_read_in_both_forms_of_time() {
         let directory = tempfile::tempdir().unwrap();
         Authority::new().issue(directory.path(), NAME, year);
         let tls = files(directory.path()).unwrap();
-        assert_eq!(tls.expiry().end.get(), end, "{year}");
+        assert_eq!(tls.expiry().expires_at_s.get(), end, "{year}");
     }
 }
 
@@ -204,7 +204,7 @@ fn files_without_a_certificate_are_refused() {
 }
 
 #[tokio::test]
-async fn a_client_accepts_neither_a_strange_nor_an_expired_certificate() {
+async fn a_client_rejects_an_untrusted_or_expired_certificate() {
     let authority = Authority::new();
     let certificate_error = |error: io::Error| {
         let cause = error
@@ -255,7 +255,7 @@ async fn a_client_without_tls_gets_an_answer_and_an_old_one_an_alert() {
     hello.extend([7; 32]);
     hello.extend([0, 0, 2, 0, 47, 1, 0]);
     let length = u8::try_from(hello.len()).unwrap();
-    let mut record = vec![HANDSHAKE, 3, 1, 0, length + 4, 1, 0, 0, length];
+    let mut record = vec![HANDSHAKE_RECORD_TYPE, 3, 1, 0, length + 4, 1, 0, 0, length];
     record.extend(hello);
     let alert = read_all(&record).await;
     // A fatal alert, handshake_failure (RFC 8446, section 6).

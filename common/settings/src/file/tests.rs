@@ -42,7 +42,7 @@ fn env_files_may_have_comments_quotes_and_export() {
 }
 
 #[test]
-fn faults_name_their_place_and_no_value() {
+fn faults_name_their_location_and_never_quote_a_value() {
     for (name, text, expected) in [
         ("a.toml", "a = 1\nurl = https://secret", "line 2: "),
         ("a.toml", "[nodes]\na = 1", "unknown table [nodes]"),

@@ -1,4 +1,5 @@
-//! Where a registry learns the settings of its chain: from its launcher, or else from its own sources.
+//! Where a registry learns the settings of its chain: from its launcher, or else from its own
+//! sources.
 
 use std::{
     fmt, fs, io,
@@ -16,15 +17,17 @@ use crate::{
 };
 
 /// Where the Compose file mounts a service's settings volume.
-const STAGED: &str = "/etc/axolotl";
-/// What images and the chart set for a private network. On a host, the same values would open the registry to other machines.
-const OF_CONTAINERS: [&str; 4] = ["BIND_ADDR", "INSECURE_HTTP", "TLS_BIND_ADDR", "TLS_PORT"];
+const COMPOSE_SETTINGS_DIRECTORY: &str = "/etc/axolotl";
+/// The settings that container images and the Helm chart set for a private network. They are not
+/// saved, because on a host the same values would open the registry to other machines.
+const CONTAINER_NETWORK_SETTINGS: [&str; 4] =
+    ["BIND_ADDR", "INSECURE_HTTP", "TLS_BIND_ADDR", "TLS_PORT"];
 
-/// Where the settings of a chain are read from. The default knows none.
+/// Where the settings of a chain are read from. The default origin yields no settings.
 #[derive(Clone, Default)]
 pub struct SettingsOrigin {
     /// The launcher's file. A launcher of an earlier release writes none.
-    plan: Option<PathBuf>,
+    plan_file: Option<PathBuf>,
     /// The registry's own sources.
     sources: Arc<Sources>,
 }
@@ -32,7 +35,7 @@ pub struct SettingsOrigin {
 impl fmt::Debug for SettingsOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SettingsOrigin")
-            .field("plan", &self.plan)
+            .field("plan", &self.plan_file)
             .finish_non_exhaustive()
     }
 }
@@ -40,19 +43,22 @@ impl fmt::Debug for SettingsOrigin {
 impl SettingsOrigin {
     /// Returns the origin for the registry that runs with these sources. Touches no file.
     pub fn of_registry(sources: &Sources, data_dir: &Path) -> Self {
-        // A shell may export the home too, but `up` passes everything as variables, even an empty NODE_ENV.
+        // AXOLOTL_HOME alone does not show that `axolotl up` started this registry, because a shell
+        // may export it too. But `up` passes everything as variables, even an empty NODE_ENV.
         let home = sources.raw_variable("AXOLOTL_HOME").map(Path::new);
         let is_from_up = home.is_some_and(|home| home.join("registry") == data_dir)
             && sources.config.is_none()
             && ["NODE_ENV", "NODE_BINARY"]
                 .iter()
                 .all(|name| sources.raw_variable(name).is_some());
-        let directory = match sources.is_in_compose {
-            true => Some(Path::new(STAGED)),
-            false => is_from_up.then_some(data_dir),
+
+        let directory = if sources.is_in_compose {
+            Some(Path::new(COMPOSE_SETTINGS_DIRECTORY))
+        } else {
+            is_from_up.then_some(data_dir)
         };
         Self {
-            plan: directory.map(|directory| directory.join(PLAN_FILE)),
+            plan_file: directory.map(|directory| directory.join(PLAN_FILE)),
             sources: Arc::new(sources.clone()),
         }
     }
@@ -61,27 +67,27 @@ impl SettingsOrigin {
     pub fn left_in(registry_data_dir: &Path) -> Option<Self> {
         let file = registry_data_dir.join(PLAN_FILE);
         file.is_file().then(|| Self {
-            plan: Some(file),
+            plan_file: Some(file),
             sources: Arc::default(),
         })
     }
 
-    /// Removes what [`Self::left_in`] would find, if this registry was started without a launcher. The caller has locked the
-    /// directory.
+    /// Removes the plan file of an earlier `axolotl up`, which [`Self::left_in`] would find, if
+    /// this registry was started without a launcher. The caller must have locked the directory.
     pub fn remove_stale(&self, data_dir: &Path) {
         let file = data_dir.join(PLAN_FILE);
-        // A user's own file may have that name.
-        if self.plan.is_none() && file.is_file() && read_plan(&file).is_ok() {
+        // Remove the file only if it parses as a plan: a user's own file may have the same name.
+        if self.plan_file.is_none() && file.is_file() && read_plan(&file).is_ok() {
             let _ = fs::remove_file(file);
         }
     }
 
-    /// Returns the settings with the current content of their files. Blocks.
+    /// Returns the settings with the current content of their files. Does blocking I/O.
     ///
     /// # Errors
     /// When the launcher's file is damaged or unreadable.
     pub fn read(&self) -> io::Result<SavedSettings> {
-        let saved = match self.plan.as_deref().filter(|file| file.is_file()) {
+        let saved = match self.plan_file.as_deref().filter(|file| file.is_file()) {
             Some(file) => read_plan(file).map_err(|error| {
                 let remedy = "`axolotl up` or `docker compose up` writes it again";
                 io::Error::new(
@@ -105,34 +111,39 @@ fn without_launcher(sources: &Sources) -> SavedSettings {
     let catalogue = &sources.catalogue;
     let runtime = sources.get(Role::Registry, "RUNTIME");
     let runtime = runtime.map_or("none".to_owned(), |value| value.text.trim().to_lowercase());
+
     let mut registry = sources.of(Role::Registry);
     if sources.is_in_compose || runtime == "kubernetes" {
-        registry.retain(|name, _| !OF_CONTAINERS.contains(&name.as_str()));
+        registry.retain(|name, _| !CONTAINER_NETWORK_SETTINGS.contains(&name.as_str()));
     }
     let port = registry.get("PORT").filter(|port| port.text != "0");
     let launcher = Values::from_iter(port.map(|port| ("REGISTRY_PORT".to_owned(), port.clone())));
 
     let mut nodes = plan::given(sources, Role::Node);
-    // Beside a registry that starts the validators, that unit is some other node, which may keep less history.
+    // Use the local node's systemd unit only if the registry starts no nodes. If the registry
+    // starts the validators, the unit runs some other node, which may keep less history.
     if runtime == "none" {
-        let mut own = of_unit(sources, Role::Node).unwrap_or_default();
+        let mut own = systemd_unit_settings(sources, Role::Node).unwrap_or_default();
         own.retain(|name, _| catalogue.mark(name) != Some(Managed::PerNode));
         nodes.extend(own);
     }
 
-    let of_unit = of_unit(sources, Role::Gateway);
-    let is_shared = sources.config.as_ref().is_some_and(|file| {
+    // The gateway's settings are known if it has a local unit, or shares the settings file.
+    let gateway_unit = systemd_unit_settings(sources, Role::Gateway);
+    let is_config_shared = sources.config.as_ref().is_some_and(|file| {
         runtime == "kubernetes"
             || file
                 .entries
                 .iter()
                 .any(|entry| entry.table == Some(Role::Gateway))
     });
-    let is_complete = of_unit.is_some() || is_shared;
-    let mut gateway = of_unit
-        .unwrap_or_else(|| plan::of_gateway(&of_files(sources, None, sources.config.clone())));
+    let is_complete = gateway_unit.is_some() || is_config_shared;
+
+    let mut gateway = gateway_unit.unwrap_or_else(|| {
+        plan::of_gateway(&sources_with_files(sources, None, sources.config.clone()))
+    });
     if !is_complete {
-        // Assume that it was as closed as the rest of the chain.
+        // Assume that the gateway was protected like the rest of the chain.
         let mut assumed = plan::of_gateway(sources);
         assumed.retain(|name, _| catalogue.is::<Security>(name));
         if let Some(token) = nodes.get("RPC_TOKEN_FILE")
@@ -147,6 +158,7 @@ fn without_launcher(sources: &Sources) -> SavedSettings {
         }
         gateway.extend(assumed);
     }
+
     let saved = SavedSettings::new(catalogue, |role| match role {
         Role::Registry => registry.clone(),
         Role::Gateway => gateway.clone(),
@@ -159,32 +171,35 @@ fn without_launcher(sources: &Sources) -> SavedSettings {
     }
 }
 
-/// Returns the settings of a role's systemd unit on the registry's machine, if all its files can be read.
-fn of_unit(registry: &Sources, role: Role) -> Option<Values> {
+/// Returns the settings of a role's systemd unit on the registry's machine, if all its files can be
+/// read.
+fn systemd_unit_settings(registry: &Sources, role: Role) -> Option<Values> {
     let read = |file: &Path| {
         file.is_file()
             .then(|| SettingsFile::read(file).ok())
             .flatten()
     };
-    let own = Path::new(registry.variable("AXOLOTL_ENV_FILE")?);
-    let env_file = read(&own.with_file_name(format!("{role}.env")))?;
+
+    let registry_env_file = Path::new(registry.variable("AXOLOTL_ENV_FILE")?);
+    let env_file = read(&registry_env_file.with_file_name(format!("{role}.env")))?;
     let config = match env_file.get(None, "AXOLOTL_CONFIG") {
         Some(path) => Some(read(Path::new(&registry.expand(path).0))?),
         None => None,
     };
     Some(plan::of_service(
-        &of_files(registry, Some(env_file), config),
+        &sources_with_files(registry, Some(env_file), config),
         role,
     ))
 }
 
-/// Returns the sources of a process that has these files, and none of the registry's flags and settings.
-fn of_files(
+/// Returns the sources of a process that has these files, and none of the registry's flags and
+/// settings.
+fn sources_with_files(
     registry: &Sources,
     env_file: Option<SettingsFile>,
     config: Option<SettingsFile>,
 ) -> Sources {
-    // The other variables stay, since paths may use them.
+    // Keep the variables that are not settings, since paths may refer to them.
     let mut sources = registry.clone();
     for role in Role::SERVICES {
         for (name, _) in registry.catalogue.of(role) {

@@ -91,7 +91,7 @@ fn only_a_registry_that_up_started_uses_its_plan() {
 }
 
 #[test]
-fn a_pipe_and_a_large_or_absent_file_are_missing() {
+fn a_pipe_and_a_large_or_absent_file_are_not_saved() {
     let directory = tempfile::tempdir().unwrap();
     let [pipe, large, absent] = ["pipe", "large", "absent"].map(|name| directory.path().join(name));
     assert!(
@@ -112,7 +112,7 @@ fn a_pipe_and_a_large_or_absent_file_are_missing() {
 }
 
 #[test]
-fn an_unknown_gateway_is_saved_as_closed() {
+fn a_gateway_with_unknown_settings_is_saved_as_token_protected() {
     let given = sources(&[
         ("BIND_ADDR", "0.0.0.0"),
         ("NODE_ENV", "RPC_TOKEN_FILE=/chain/token,RUST_BACKTRACE=1"),

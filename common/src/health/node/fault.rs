@@ -1,4 +1,4 @@
-//! The catalogue's entries for nodes and followers.
+//! The health conditions of nodes and followers, each with its alert policy and message.
 //!
 //! The rules in `docker/monitoring/member-rules.yml` select these conditions by their alert.
 
@@ -17,20 +17,20 @@ use crate::{
     registry_api::{ChainHalt, HealthCondition, Notice},
 };
 
-/// A machine reboots within this time, and a reboot must wake nobody.
-const REBOOT_S: u64 = 180;
-/// Delay of a fault that is often the consequence of another one. The alert about the cause fires
-/// first, and the rules then hold this one back.
-const CONSEQUENCE_S: u64 = REBOOT_S + 30;
-/// The silent member is paged itself, and gets this long for the repair before all others are.
-const MEMBER_SILENT_S: u64 = 900;
+/// Alert delay that outlasts the reboot of a machine, so that a reboot pages nobody.
+const REBOOT_DELAY_S: u64 = 180;
+/// Alert delay of a fault that is often the consequence of another fault. The alert about the cause
+/// fires first, and the monitoring rules then suppress the alert about the consequence.
+const CONSEQUENCE_DELAY_S: u64 = REBOOT_DELAY_S + 30;
+/// Time that a silent member, who is paged first, has for the repair before the others are alerted.
+const MEMBER_SILENT_DELAY_S: u64 = 900;
 
 pub(in crate::health) const NODE_NOT_READY: AlertPolicy =
     AlertPolicy::warning("AxolotlNodeNotReady")
-        .with_delay_s(REBOOT_S)
+        .with_delay_s(REBOOT_DELAY_S)
         .fails_check();
 pub(in crate::health) const FOLLOWER_STALE: AlertPolicy =
-    AlertPolicy::critical("AxolotlFollowerStale").with_delay_s(REBOOT_S);
+    AlertPolicy::critical("AxolotlFollowerStale").with_delay_s(REBOOT_DELAY_S);
 
 /// Something that is wrong, as far as a member's own nodes and gateways can tell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
@@ -48,9 +48,9 @@ pub enum NodeFault {
     },
     /// Another validator of this node's owner does not vote. It may be down, and unable to say so.
     ValidatorSilent {
-        /// That validator.
+        /// Label of the silent validator.
         node: NodeId,
-        /// What shows it, for people.
+        /// The evidence that the validator does not vote, as text for people.
         cause: String,
     },
     /// The chain goes on without this node.
@@ -84,7 +84,7 @@ pub enum NodeFault {
     NotEndorsed,
     /// A node of this node's owner has no space left, and cannot run.
     NodeDiskFull {
-        /// That node.
+        /// Label of the node whose disk is full.
         node: NodeId,
     },
     /// Little space is left for this node's data.
@@ -111,9 +111,9 @@ pub enum NodeFault {
         /// The owners none of whose validators vote.
         owners: Vec<OwnerName>,
     },
-    /// A node gives no status. Only the command that asks it can report that.
+    /// A node does not answer a status request. Only the requesting command reports this fault.
     NoStatus {
-        /// Where it was asked.
+        /// The URL to which the request was sent.
         url: String,
         /// The error, for people.
         cause: String,
@@ -144,23 +144,23 @@ impl NodeFault {
         match self {
             Self::ChainHalted(_) => AlertPolicy::critical("AxolotlChainHalted"),
             Self::SeatNotVoting { .. } | Self::ValidatorSilent { .. } => {
-                AlertPolicy::critical("AxolotlValidatorNotVoting").with_delay_s(CONSEQUENCE_S)
+                AlertPolicy::critical("AxolotlValidatorNotVoting").with_delay_s(CONSEQUENCE_DELAY_S)
             }
             Self::Behind { .. } | Self::Unfit { .. } | Self::GatewayNodeUnready { .. } => {
                 NODE_NOT_READY
             }
             Self::NoStatus { .. } => {
-                AlertPolicy::critical("AxolotlServiceDown").with_delay_s(REBOOT_S)
+                AlertPolicy::critical("AxolotlServiceDown").with_delay_s(REBOOT_DELAY_S)
             }
             Self::GatewayWarning { .. } => AlertPolicy::warning("AxolotlGatewayWarning")
-                .with_delay_s(CONSEQUENCE_S)
+                .with_delay_s(CONSEQUENCE_DELAY_S)
                 .fails_strict(),
             Self::NodeDiskFull { .. } => AlertPolicy::critical("AxolotlDiskFullWithinADay"),
             Self::RegistryUnreachable { .. } | Self::RegistryNotHealing { .. } => {
-                AlertPolicy::critical("AxolotlRegistryUnavailable").with_delay_s(REBOOT_S)
+                AlertPolicy::critical("AxolotlRegistryUnavailable").with_delay_s(REBOOT_DELAY_S)
             }
             Self::NoSpare { .. } => AlertPolicy::warning("AxolotlSparesMissing")
-                .with_delay_s(CONSEQUENCE_S)
+                .with_delay_s(CONSEQUENCE_DELAY_S)
                 .fails_check(),
             // If the owner needs this node, its validator raises `no_spare`.
             Self::NotEndorsed => AlertPolicy::INFO.fails_check(),
@@ -174,7 +174,7 @@ impl NodeFault {
                 AlertPolicy::warning("AxolotlApprovalNeeded").fails_strict()
             }
             Self::MemberSilent { .. } => AlertPolicy::warning("AxolotlMemberSilent")
-                .with_delay_s(MEMBER_SILENT_S)
+                .with_delay_s(MEMBER_SILENT_DELAY_S)
                 .fails_strict(),
             Self::Unready(why) => why.policy(),
         }
@@ -241,8 +241,11 @@ impl NodeFault {
         ];
 
         let unready = Unready::examples().into_iter().map(Self::Unready);
-        let all = examples.into_iter().chain(unready);
-        all.map(|fault| fault.policy().declare(&fault)).collect()
+        examples
+            .into_iter()
+            .chain(unready)
+            .map(|fault| fault.policy().declare(&fault))
+            .collect()
     }
 }
 

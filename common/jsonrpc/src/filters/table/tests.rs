@@ -19,7 +19,7 @@ fn filters_expire_when_idle() {
 }
 
 #[test]
-fn a_client_with_many_filters_loses_its_own() {
+fn eviction_hits_the_client_with_the_most_filters() {
     let start = Instant::now();
     let at = |seconds| start + Duration::from_secs(seconds);
     let (greedy, honest) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));

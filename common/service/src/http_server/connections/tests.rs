@@ -35,7 +35,7 @@ fn idle_connections_make_room_and_busy_ones_stay() {
 }
 
 #[test]
-fn anonymous_ones_push_out_their_own_and_trusted_ones_stay() {
+fn anonymous_connections_evict_each_other_and_trusted_ones_stay() {
     let table = table(16);
     let trusted: Vec<ConnectionPermit> = (0..3).filter_map(|_| table.admit(HERE)).collect();
     trusted.iter().for_each(|place| place.connection.trust());
@@ -61,7 +61,7 @@ fn anonymous_ones_push_out_their_own_and_trusted_ones_stay() {
 }
 
 #[test]
-fn trusted_ones_make_room_at_last_and_busy_ones_never() {
+fn trusted_connections_are_evicted_last_and_never_while_busy() {
     let table = table(4);
     let places: Vec<ConnectionPermit> = (0..4).filter_map(|_| table.admit(HERE)).collect();
     assert_eq!(places.iter().filter(|place| is_closed(place)).count(), 3);
@@ -85,7 +85,7 @@ fn trusted_ones_make_room_at_last_and_busy_ones_never() {
 }
 
 #[test]
-fn the_body_that_arrives_longest_makes_room() {
+fn the_connection_with_the_slowest_body_is_evicted() {
     let table = table(16);
     let places: Vec<ConnectionPermit> = (0..3).filter_map(|_| table.admit(THERE)).collect();
     let bodies: Vec<ReadingBody> = places.iter().map(|p| p.connection.reading_body()).collect();

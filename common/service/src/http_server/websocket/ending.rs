@@ -1,4 +1,5 @@
-//! How a session ends: its client is gone or silent, or is sent the reason.
+//! How a WebSocket session ends: the client disconnects or falls silent, or the server sends it a
+//! close frame with the reason.
 
 use std::{
     io,
@@ -14,7 +15,7 @@ use tokio::{
 
 use super::{CloseCode, ControlFrame, MessageReader, ReadError, control_frame};
 
-/// Time for a client to take the reason for which its connection ends, and to close its side.
+/// Time for a client to read the close frame and to close its side of the connection.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a connection ends.
@@ -47,12 +48,12 @@ impl From<ReadError> for End {
     }
 }
 
-/// An interruption of what writes to a connection.
+/// Why the task that writes to a connection stops.
 #[derive(Debug)]
 pub enum Stop {
     /// The connection broke.
     Broken,
-    /// The connection is to end.
+    /// The connection must be closed for this reason.
     End(End),
 }
 
@@ -69,7 +70,8 @@ impl From<End> for Stop {
 }
 
 impl Stop {
-    /// Sends the reason for which the connection ends, if there is still a client, and lets that close its side.
+    /// Sends a close frame with the reason, if the client is still connected, and waits for the
+    /// client to close its side.
     pub async fn close<R, W>(self, writer: &mut W, reader: &mut MessageReader<R>)
     where
         R: AsyncRead + Unpin,
@@ -82,24 +84,31 @@ impl Stop {
         else {
             return;
         };
+
         tracing::debug!(%code, reason, "a WebSocket is closed");
-        let close = control_frame(&ControlFrame::Close(code, &reason));
-        let sent = async {
-            writer.write_all(&close).await?;
+        let close_frame = control_frame(&ControlFrame::Close(code, &reason));
+        let send_close = async {
+            writer.write_all(&close_frame).await?;
             writer.shutdown().await
         };
-        // A connection that is closed with unread bytes is reset, and the reason lost.
-        if sent.await.is_ok() {
+
+        // Drain what the client still sends. Closing a socket with unread bytes resets the
+        // connection, and the client would lose the reason.
+        if send_close.await.is_ok() {
             let _ = timeout(CLOSING_TIMEOUT, reader.discard()).await;
         }
     }
 }
 
-/// Returns whether the client may still be there, and begins the time until the next ping. `heard` says whether it sent
-/// anything since the last one. While its calls take all `places`, nothing is read: its pongs wait.
-pub fn is_there(heard: &AtomicBool, places: &Semaphore) -> bool {
-    let is_read = places.available_permits() > 0;
-    heard.swap(!is_read, Ordering::Relaxed) || !is_read
+/// Returns whether the client may still be connected, and starts the next ping interval.
+///
+/// `heard_since_ping` says whether the client has sent anything since the last ping. While the
+/// client's calls hold all `call_permits`, the server reads nothing, not even pongs. Silence then
+/// proves nothing, so the client counts as present in this interval and the next.
+pub fn is_there(heard_since_ping: &AtomicBool, call_permits: &Semaphore) -> bool {
+    let is_reading_paused = call_permits.available_permits() == 0;
+    let was_heard = heard_since_ping.swap(is_reading_paused, Ordering::Relaxed);
+    was_heard || is_reading_paused
 }
 
 #[cfg(test)]
@@ -107,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_whose_calls_take_all_places_is_not_taken_for_gone() {
+    fn a_client_whose_calls_hold_all_permits_counts_as_connected() {
         let (heard, places) = (AtomicBool::new(true), Semaphore::new(1));
         assert!(is_there(&heard, &places));
         let calls = places.try_acquire().unwrap();

@@ -1,21 +1,20 @@
-//! Places of WebSocket connections.
+//! Limits the number of WebSocket connections, in total and per client address.
 //!
-//! A connection with subscriptions never makes room for another one, so a client that opens them without end would keep all
-//! others out: one address leaves some places to others.
+//! A connection with subscriptions is never evicted for another one, so a client that kept opening
+//! such connections would lock all others out. One address may therefore not take every place.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// The places, of which each connection takes one.
+/// A fixed number of places, of which each WebSocket connection takes one.
 #[derive(Debug)]
 pub struct SocketPlaces {
-    total: usize,
-    /// Places that are taken, by the address of the client.
-    taken: Mutex<HashMap<IpAddr, usize>>,
+    max_connections: usize,
+    taken_by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// The place of a connection, which is free again once this is dropped.
+/// Holds the place of one connection, and frees the place on drop.
 #[derive(Debug)]
 pub struct SocketPermit {
     places: Arc<SocketPlaces>,
@@ -23,33 +22,43 @@ pub struct SocketPermit {
 }
 
 impl SocketPlaces {
-    /// Returns so many free places.
-    pub fn new(total: usize) -> Arc<Self> {
-        let taken = Mutex::default();
-        Arc::new(Self { total, taken })
+    /// Creates `max_connections` free places.
+    pub fn new(max_connections: usize) -> Arc<Self> {
+        Arc::new(Self {
+            max_connections,
+            taken_by_address: Mutex::default(),
+        })
     }
 
-    /// Takes a place for a client; `None` when there is none for its address.
+    /// Takes a place for a client. Returns `None` if all places are taken, or if the client's
+    /// address has used up its share.
     pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<SocketPermit> {
-        let mut taken = self.taken.lock();
-        let here = taken.get(&address).copied().unwrap_or_default();
-        // As many as an address may have of the connections. Clients behind one proxy share them.
-        let most_here = self.total - self.total / 8;
-        if here >= most_here || taken.values().sum::<usize>() >= self.total {
+        let mut taken = self.taken_by_address.lock();
+        let held_by_address = taken.get(&address).copied().unwrap_or_default();
+
+        // An address gets the same share as it may have of the HTTP connections. Clients behind one
+        // proxy have one share between them.
+        let max_per_address = self.max_connections - self.max_connections / 8;
+        if held_by_address >= max_per_address
+            || taken.values().sum::<usize>() >= self.max_connections
+        {
             return None;
         }
-        taken.insert(address, here + 1);
-        let places = Arc::clone(self);
-        Some(SocketPermit { places, address })
+
+        taken.insert(address, held_by_address + 1);
+        Some(SocketPermit {
+            places: Arc::clone(self),
+            address,
+        })
     }
 }
 
 impl Drop for SocketPermit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
-        if let Some(here) = taken.get_mut(&self.address) {
-            *here -= 1;
-            if *here == 0 {
+        let mut taken = self.places.taken_by_address.lock();
+        if let Some(count) = taken.get_mut(&self.address) {
+            *count -= 1;
+            if *count == 0 {
                 taken.remove(&self.address);
             }
         }
@@ -71,6 +80,6 @@ mod tests {
         held.pop();
         assert!(places.take(honest).is_some(), "a place is free again");
         drop((held, others));
-        assert!(places.taken.lock().is_empty());
+        assert!(places.taken_by_address.lock().is_empty());
     }
 }

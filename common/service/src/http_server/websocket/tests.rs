@@ -54,7 +54,7 @@ async fn read(bytes: Vec<u8>, piece: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn messages_arrive_whole_however_they_are_cut() {
+async fn messages_arrive_whole_however_they_are_fragmented() {
     let long = vec![b'x'; 70_000];
     let bytes = [
         frame(1, true, b"a"),
@@ -114,7 +114,7 @@ async fn what_breaks_the_protocol_or_a_limit_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_message_that_does_not_end_in_time_is_given_up() {
+async fn an_incomplete_message_times_out() {
     let (mut client, server) = duplex(64);
     client.write_all(&frame(1, false, b"a")).await.unwrap();
     let bodies = BodyBudget::new(1 << 20, 0);

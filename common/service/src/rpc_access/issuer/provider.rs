@@ -1,5 +1,5 @@
-//! Lets `jsonwebtoken` verify with `ring`. Its own providers would each add a second library of
-//! cryptography to the build.
+//! Lets `jsonwebtoken` verify with `ring`. Its own providers would each add a second
+//! cryptography library to the build.
 
 use jsonwebtoken::{
     Algorithm, DecodingKey,
@@ -11,7 +11,7 @@ use ring::signature::{
     ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 
-use super::keys::numbers_of;
+use super::keys::key_components;
 
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
@@ -24,9 +24,9 @@ static PROVIDER: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Makes the provider that of the process.
+/// Installs [`PROVIDER`] as the default for the whole process.
 pub(super) fn install() {
-    // It fails only if it was done before.
+    // Installation fails only if a provider is already installed.
     let _ = PROVIDER.install_default();
 }
 
@@ -37,7 +37,7 @@ struct RingVerifier {
 
 impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), Error> {
-        let verdict = match (self.algorithm, numbers_of(&self.key)) {
+        let verdict = match (self.algorithm, key_components(&self.key)) {
             (Algorithm::RS256, [n, e]) => RsaPublicKeyComponents { n, e }.verify(
                 &RSA_PKCS1_2048_8192_SHA256,
                 message,

@@ -58,7 +58,7 @@ fn expected() -> ExpectedClaims {
 }
 
 fn verdict(issuer: &JwtIssuer, token: &str) -> Result<Grant, Unauthorized> {
-    issuer.grant(token, now()).map_err(|refusal| refusal.why)
+    issuer.grant(token, now()).map_err(|refusal| refusal.reason)
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_refusal_names_the_claim_at_fault() {
 
     let expired = issuer.grant(&signer.token(json!({ "exp": NOW_S })), now());
     let refusal = expired.unwrap_err();
-    assert_eq!(refusal.why, Unauthorized::Expired);
+    assert_eq!(refusal.reason, Unauthorized::Expired);
     assert_eq!(refusal.jwt_subject.as_deref(), Some("ann"));
 }
 

@@ -20,7 +20,7 @@ async fn is_withdrawn(grant: &Grant, needed: Option<&str>) -> bool {
 }
 
 #[tokio::test]
-async fn a_grant_follows_its_line() {
+async fn editing_a_tokens_line_changes_or_revokes_its_grant() {
     let file: TokenFile = both("eth_").parse().unwrap();
     let (admin, shop) = (file.grant(ADMIN).unwrap(), file.grant(SHOP).unwrap());
     assert!(shop.allows("eth_call") && !shop.allows("net_version") && !shop.allows_all());
@@ -47,7 +47,7 @@ fn a_file_without_tokens_admits_nobody_until_it_is_repaired() {
             assert!(file.grant(shown).is_none());
         }
         assert!(file.outgoing().is_none());
-        assert_eq!(file.metrics().valid.get(), 0);
+        assert_eq!(file.metrics().is_file_valid.get(), 0);
         file.apply(Ok(both("*"))).unwrap();
         assert!(file.grant(ADMIN).is_some());
     }

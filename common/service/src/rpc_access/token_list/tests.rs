@@ -27,7 +27,7 @@ fn a_file_of_one_word_is_a_token_for_everything() {
 }
 
 #[test]
-fn comments_and_white_space_do_not_count() {
+fn comments_and_white_space_are_ignored() {
     let list = TokenList::parse(
         "# Partners\r\n\r\n shop\tsecret#of-the-shop  eth_, net_version # until May\r\n\u{feff}007 secret-of-the-admin *",
         TokenFormat::Methods,
