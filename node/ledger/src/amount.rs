@@ -1,4 +1,4 @@
-//! Amounts of ether in the notation of people.
+//! Parses and formats human-readable amounts of ether, such as `1.5ether` or `20gwei`.
 
 use std::str::FromStr;
 
@@ -7,14 +7,14 @@ use alloy_primitives::{
     utils::{ParseUnits, Unit, parse_units},
 };
 
-/// Known units with their decimals.
+/// The known units, each with its number of decimals.
 pub const UNITS: [(&str, usize); 4] = [("ether", 18), ("eth", 18), ("gwei", 9), ("wei", 0)];
 
-/// An amount, wei.
+/// An amount in wei.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Amount(pub U256);
 
-/// Why a text is no valid amount.
+/// Why a text is not a valid amount.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AmountError {
     /// The text is not a number with at most one point.
@@ -34,7 +34,7 @@ pub enum AmountError {
         unit: &'static str,
         /// Decimals of the unit.
         decimals: usize,
-        /// Suggested reading.
+        /// A suggestion that is appended to the message; may be empty.
         hint: &'static str,
     },
     /// The amount does not fit into 256 bits.
@@ -48,49 +48,57 @@ pub enum AmountError {
 impl FromStr for Amount {
     type Err = AmountError;
 
-    /// Parses a number with a unit in any letter case; without a unit, or in hexadecimal, it is wei.
+    /// Parses a number with a unit in any letter case. A number without a unit, or in hexadecimal,
+    /// is in wei.
     fn from_str(text: &str) -> Result<Self, AmountError> {
-        let lower = text.trim().to_ascii_lowercase();
-        let given = lower.as_str();
-        // Forty digits are an address in the wrong place.
-        let is_hex = |digits: &&str| {
+        let lowercase = text.trim().to_ascii_lowercase();
+        let input = lowercase.as_str();
+
+        // Refuse exactly 40 hexadecimal digits: they are an address, given in place of the amount.
+        let is_hex_amount = |digits: &&str| {
             ![0, 40].contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
-        if let Some(digits) = given.strip_prefix("0x").filter(is_hex) {
+        if let Some(digits) = input.strip_prefix("0x").filter(is_hex_amount) {
             let text = text.to_owned();
-            let wei = U256::from_str_radix(digits, 16);
-            return wei.map(Self).map_err(|_| AmountError::TooLarge { text });
+            return U256::from_str_radix(digits, 16)
+                .map(Self)
+                .map_err(|_| AmountError::TooLarge { text });
         }
+
+        // "gwei" also ends in "wei", but comes first in `UNITS`.
         let with_unit = UNITS.iter().find_map(|(unit, decimals)| {
-            let number = given.strip_suffix(unit)?;
-            // "gwei" ends in "wei" too, but stands before it in the list.
+            let number = input.strip_suffix(unit)?;
             Some((number.trim_end(), *unit, *decimals))
         });
-        let named = with_unit.is_some();
-        let (number, unit, decimals) = with_unit.unwrap_or((given, "wei", 0));
-        let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-        let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-        let point_alone = number.contains('.') && part.is_empty();
-        if whole.is_empty() || point_alone || !digits(whole) || !digits(part) {
+        let has_unit = with_unit.is_some();
+        let (number, unit, decimals) = with_unit.unwrap_or((input, "wei", 0));
+
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let has_trailing_point = number.contains('.') && fraction.is_empty();
+        if whole.is_empty() || has_trailing_point || !is_digits(whole) || !is_digits(fraction) {
             return Err(AmountError::NoNumber {
                 text: text.to_owned(),
             });
         }
-        let part = part.trim_end_matches('0');
-        if part.len() > decimals {
+
+        let fraction = fraction.trim_end_matches('0');
+        if fraction.len() > decimals {
             return Err(AmountError::TooFine {
                 text: text.to_owned(),
                 unit,
                 decimals,
-                hint: if named {
+                hint: if has_unit {
                     ""
                 } else {
                     "; without a unit an amount is wei: did you mean ether?"
                 },
             });
         }
-        // The library would cut off decimals that are finer than a wei, and take signs: both were refused above.
-        parse_units(&format!("{whole}.{part}"), unit)
+
+        // `parse_units` would accept a sign, and cut off decimals that are finer than a wei. The
+        // checks above refuse both.
+        parse_units(&format!("{whole}.{fraction}"), unit)
             .map(|wei| Self(wei.into()))
             .map_err(|_| AmountError::TooLarge {
                 text: text.to_owned(),
@@ -100,18 +108,20 @@ impl FromStr for Amount {
 
 /// Formats an amount in ether, exactly: `1.5`.
 pub fn ether(wei: U256) -> String {
-    exact(wei, Unit::ETHER)
+    format_exact(wei, Unit::ETHER)
 }
 
 /// Formats an amount in gwei, exactly.
 pub fn gwei(wei: U256) -> String {
-    exact(wei, Unit::GWEI)
+    format_exact(wei, Unit::GWEI)
 }
 
-fn exact(wei: U256, unit: Unit) -> String {
+fn format_exact(wei: U256, unit: Unit) -> String {
     let padded = ParseUnits::from(wei).format_units(unit);
-    let exact = padded.trim_end_matches('0').trim_end_matches('.');
-    exact.to_owned()
+    padded
+        .trim_end_matches('0')
+        .trim_end_matches('.')
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -146,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_amount_says_why() {
+    fn invalid_amounts_are_refused_with_a_reason() {
         for bad in [
             "",
             "ether",
@@ -181,7 +191,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_is_read_back(bytes in any::<[u8; 32]>()) {
+        fn formatted_amounts_parse_to_the_same_value(bytes in any::<[u8; 32]>()) {
             let amount = U256::from_be_bytes(bytes);
             prop_assert_eq!(wei(&format!("{}ether", ether(amount))).unwrap(), amount);
             prop_assert_eq!(wei(&format!("{}gwei", gwei(amount))).unwrap(), amount);
@@ -194,7 +204,7 @@ mod tests {
         }
 
         #[test]
-        fn an_amount_is_its_digits_at_the_place_of_its_unit(
+        fn an_amount_is_scaled_by_its_unit(
             whole in 0u64..1_000_000_000, part in 0u32..1_000_000, unit in 0usize..3,
         ) {
             let (name, decimals) = UNITS[unit];

@@ -1,37 +1,44 @@
-//! The price of gas from one block to the next (EIP-1559), within the bounds of the chain's parameters. A floor of 0 marks a
-//! gas-free chain: there the base fee stays 0, and accounts without a balance can send.
+//! Computes each block's base fee (EIP-1559), within the bounds of the chain's parameters.
+//!
+//! A floor of 0 marks a gas-free chain: there the base fee stays 0, and accounts without a balance
+//! can send transactions.
 
 use alloy_consensus::Header;
 use axolotl_common::ChainParams;
 
-/// A block is meant to be this fraction full (EIP-1559, `ELASTICITY_MULTIPLIER`).
+/// A block's gas limit divided by this number is its gas target (EIP-1559,
+/// `ELASTICITY_MULTIPLIER`).
 pub const ELASTICITY: u64 = 2;
-/// The base fee moves by at most this fraction a block (EIP-1559,
+/// The base fee divided by this number is its largest change from one block to the next (EIP-1559,
 /// `BASE_FEE_MAX_CHANGE_DENOMINATOR`).
 pub const MAX_CHANGE_DENOMINATOR: u64 = 8;
 
-/// Base fee of the block after `parent`, wei per gas: EIP-1559's, within the bounds of that block's `params`.
+/// Returns the base fee of the block after `parent`, in wei per gas. It follows EIP-1559, clamped
+/// to the bounds in `params`, which are the parameters of the new block.
 pub fn next_base_fee(parent: &Header, params: &ChainParams) -> u64 {
     let base_fee = parent.base_fee_per_gas.unwrap_or_default();
-    let target = parent.gas_limit / ELASTICITY;
-    if target == 0 {
+    let gas_target = parent.gas_limit / ELASTICITY;
+    if gas_target == 0 {
         return params.clamp_base_fee(base_fee);
     }
-    let step = |distance: u64| {
-        let step = u128::from(base_fee) * u128::from(distance)
-            / u128::from(target)
+
+    let fee_delta = |gas_delta: u64| {
+        let delta = u128::from(base_fee) * u128::from(gas_delta)
+            / u128::from(gas_target)
             / u128::from(MAX_CHANGE_DENOMINATOR);
-        u64::try_from(step).unwrap_or(u64::MAX)
+        u64::try_from(delta).unwrap_or(u64::MAX)
     };
-    let next = if parent.gas_used > target {
-        base_fee.saturating_add(step(parent.gas_used - target).max(1))
+
+    let unclamped_fee = if parent.gas_used > gas_target {
+        base_fee.saturating_add(fee_delta(parent.gas_used - gas_target).max(1))
     } else {
-        base_fee.saturating_sub(step(target - parent.gas_used))
+        base_fee.saturating_sub(fee_delta(gas_target - parent.gas_used))
     };
-    params.clamp_base_fee(next)
+    params.clamp_base_fee(unclamped_fee)
 }
 
-/// Returns the base fee at which empty blocks end that start from this one. The step of a fee of a few wei rounds to zero.
+/// Returns the fee to which a run of empty blocks lowers `base_fee`. The result can be above
+/// `floor`, because the decrease of a fee of a few wei rounds to zero.
 pub fn lowest_reachable(base_fee: u64, floor: u64) -> u64 {
     base_fee.min(floor.max(MAX_CHANGE_DENOMINATOR - 1))
 }
@@ -82,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fee_moves_between_floor_and_largest_number() {
+    fn the_fee_stays_between_the_floor_and_u64_max() {
         let table = [
             // base fee, gas used of 30,000,000, floor, expected
             (1_000_000_000, 0, 1_000_000_000, 1_000_000_000),

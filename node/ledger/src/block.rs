@@ -20,19 +20,20 @@ use crate::{
 /// Type byte of the EIP-7685 request that carries an epoch record: the rest of the request is the
 /// borsh form of a [`SignedRecord`].
 pub const RECORD_REQUEST_TYPE: u8 = 0xa1;
-/// The same of a record about a fork ([`RecordKind::Fork`]), which earlier releases do not know: they ignore it, and do not
-/// vote for a block that carries it.
+/// Type byte of a request that carries a fork record ([`RecordKind::Fork`]). Releases that do not
+/// know this type ignore the request, and do not vote for a block that carries it.
 pub const FORK_REQUEST_TYPE: u8 = 0xa2;
-/// The same of any record of a chain with owners.
+/// Type byte of a request that carries any record of a chain with owners.
 pub const OWNED_REQUEST_TYPE: u8 = 0xa4;
-/// The same of a record about parameters ([`RecordKind::Params`]).
+/// Type byte of a request that carries a parameter record ([`RecordKind::Params`]).
 pub const PARAMS_REQUEST_TYPE: u8 = 0xa3;
-/// Most requests in one block: one epoch record.
+/// The maximum number of requests in one block: one epoch record.
 pub const MAX_REQUESTS: usize = 1;
-/// Fewest bytes of a transaction: a list of nine items. Without this bound each byte of a block might be an item, which
-/// takes many times its memory before any is decoded.
+/// The size of the shortest transaction: a list of nine items. Without this bound, each byte of a
+/// block could be a list item, and the list would take many times the block's size in memory before
+/// any transaction is decoded.
 pub(crate) const MIN_TRANSACTION_BYTES: usize = 10;
-/// Room that the header and the frame of lists may take in an encoded block, bytes. A header is
+/// The bytes that the header and the RLP list prefixes may take in an encoded block. A header is
 /// about 700 bytes long.
 pub const MAX_FRAME_BYTES: usize = 1 << 10;
 /// Largest encoded block that a decoder accepts, whatever a chain's own limit is.
@@ -50,13 +51,14 @@ pub enum BlockError {
     /// There are bytes after the end.
     #[error("block: trailing bytes")]
     TrailingBytes,
-    /// The header has another encoding, which would be another block of the same hash.
+    /// The header is not canonically encoded, which would allow two encoded blocks with one hash.
     #[error("block: the header's encoding is not canonical")]
     HeaderEncoding,
     /// An item of the list of transactions is too short to be one.
     #[error("block: {0} bytes are not a transaction")]
     ShortTransaction(usize),
-    /// A request has no data. The header does not commit to such a one (EIP-7685), so any peer could add it.
+    /// A request has no data. The header does not commit to empty requests (EIP-7685), so any peer
+    /// could add one.
     #[error("block: a request without data")]
     EmptyRequest,
     /// The block carries too many requests.
@@ -65,13 +67,13 @@ pub enum BlockError {
     /// The block has more parts than header, transactions and requests.
     #[error("block: more than three parts")]
     TooManyParts,
-    /// The header is that of other transactions or requests.
+    /// The header commits to other transactions or requests.
     #[error("block: the header commits to another body")]
     OtherBody,
-    /// A transaction in it is not valid.
+    /// A transaction of the block is not valid.
     #[error("transaction {index} of the block: {source}")]
     Transaction {
-        /// Its place in the block.
+        /// The transaction's index in the block.
         index: usize,
         /// Cause.
         source: TransactionError,
@@ -114,33 +116,35 @@ impl Block {
         }
     }
 
-    /// Keccak-256 of the header.
+    /// Returns the Keccak-256 hash of the header.
     pub fn hash(&self) -> B256 {
         *self.hash.get_or_init(|| self.header.hash_slow())
     }
 
-    /// RLP of `[header, [transaction...], [request...]]`; each transaction is a string that holds
-    /// its EIP-2718 encoding.
+    /// Returns the RLP of `[header, [transaction...], [request...]]`. Each transaction is a string
+    /// that holds its EIP-2718 encoding.
     pub fn encode(&self) -> Vec<u8> {
-        let transactions = list_payload(self.raw_transactions());
-        let requests = list_payload(self.requests.iter().map(|request| &request[..]));
-        let outer_list = block_list(&self.header, transactions, requests);
+        let transaction_bytes = list_payload(self.raw_transactions());
+        let request_bytes = list_payload(self.requests.iter().map(|request| &request[..]));
+        let outer_list = block_list(&self.header, transaction_bytes, request_bytes);
 
         let mut out = Vec::with_capacity(outer_list.length_with_payload());
         outer_list.encode(&mut out);
         self.header.encode(&mut out);
-        list(transactions).encode(&mut out);
+
+        list(transaction_bytes).encode(&mut out);
         for tx in &self.transactions {
             tx.raw()[..].encode(&mut out);
         }
-        list(requests).encode(&mut out);
+
+        list(request_bytes).encode(&mut out);
         for request in &self.requests {
             request[..].encode(&mut out);
         }
         out
     }
 
-    /// The encoded transactions.
+    /// Returns the encoded transactions.
     pub fn raw_transactions(&self) -> impl Iterator<Item = &[u8]> + Clone {
         self.transactions.iter().map(|tx| &tx.raw()[..])
     }
@@ -155,9 +159,9 @@ impl Block {
         chain_id: ChainId,
         lookup: &dyn Fn(&B256) -> Option<Tx>,
     ) -> Result<Self, BlockError> {
-        Self::decode_with(bytes, |raws| {
-            let mut transactions = Vec::with_capacity(raws.len());
-            for raw in raws {
+        Self::decode_with(bytes, |raw_transactions| {
+            let mut transactions = Vec::with_capacity(raw_transactions.len());
+            for raw in raw_transactions {
                 let tx = match lookup(&keccak256(raw)) {
                     Some(tx) => tx,
                     None => Transaction::decode(raw, chain_id)
@@ -173,7 +177,7 @@ impl Block {
         })
     }
 
-    /// Decodes a block whose transactions `decode` decodes: all of them, in their order.
+    /// Decodes a block, and leaves its transactions to `decode`, which must return all in order.
     ///
     /// # Errors
     /// When the bytes are not exactly one block, or `decode` fails.
@@ -186,44 +190,49 @@ impl Block {
         Ok(Self::new(parts.header, transactions, parts.requests))
     }
 
-    /// The validator that built the block, which is its `extraData`. Of block 0, the hash of the
-    /// genesis document is there instead.
+    /// Returns the key of the validator that built the block, which is the header's `extraData`.
+    /// Block 0 has the hash of the genesis document there instead.
     pub fn builder(&self) -> PublicKey {
         builder_of(&self.header).unwrap_or(PublicKey([0; 32]))
     }
 
-    /// The epoch record that the block carries.
+    /// Returns the epoch record that the block carries.
     pub fn record(&self) -> Option<SignedRecord> {
         self.requests
             .iter()
             .find_map(|request| decode_record(request))
     }
 
-    /// Root of the transactions trie.
+    /// Computes the root of the transactions trie.
     pub fn transactions_root(&self) -> B256 {
         let raw: Vec<&[u8]> = self.transactions.iter().map(|tx| &tx.raw()[..]).collect();
         ordered_trie_root_encoded(&raw)
     }
 }
 
-/// Returns the RLP of a block as Ethereum has it: `[header, [transaction...], [], []]`, without uncles and withdrawals. A
-/// legacy transaction is a list there, any other one a string.
+/// Returns the RLP of a block in Ethereum's format: `[header, [transaction...], [], []]`, with no
+/// uncles and no withdrawals. A legacy transaction is encoded as a list, and any other as a string.
 pub fn ethereum_encoding<'a>(
     header: &Header,
     transactions: impl Iterator<Item = &'a [u8]> + Clone,
 ) -> Vec<u8> {
-    let payload_length = transactions.clone().map(ethereum_length).sum();
-    let payload = header.length() + list(payload_length).length_with_payload() + 2;
-    let mut out = Vec::with_capacity(list(payload).length_with_payload());
-    list(payload).encode(&mut out);
+    let transaction_bytes = transactions.clone().map(ethereum_length).sum();
+    // The empty lists of uncles and withdrawals take one byte each.
+    let block_bytes = header.length() + list(transaction_bytes).length_with_payload() + 2;
+
+    let mut out = Vec::with_capacity(list(block_bytes).length_with_payload());
+    list(block_bytes).encode(&mut out);
     header.encode(&mut out);
-    list(payload_length).encode(&mut out);
+
+    list(transaction_bytes).encode(&mut out);
     for tx in transactions {
-        match is_legacy(tx) {
-            true => out.extend_from_slice(tx),
-            false => tx.encode(&mut out),
+        if is_legacy(tx) {
+            out.extend_from_slice(tx);
+        } else {
+            tx.encode(&mut out);
         }
     }
+
     out.extend_from_slice(&[EMPTY_LIST_CODE, EMPTY_LIST_CODE]);
     out
 }
@@ -244,9 +253,11 @@ fn is_legacy(transaction: &[u8]) -> bool {
 }
 
 fn ethereum_length(transaction: &[u8]) -> usize {
-    match is_legacy(transaction) {
-        true => transaction.len(),
-        false => transaction.length(),
+    if is_legacy(transaction) {
+        transaction.len()
+    } else {
+        // A typed transaction is wrapped in an RLP string, whose prefix `length` includes.
+        transaction.length()
     }
 }
 
@@ -264,17 +275,17 @@ pub(crate) fn block_list(header: &Header, transactions: usize, requests: usize) 
     list(header.length() + inner_lists)
 }
 
-/// Length of the strings inside an RLP list.
+/// Returns the payload length of an RLP list that holds these strings.
 pub(crate) fn list_payload<'a>(items: impl Iterator<Item = &'a [u8]>) -> usize {
     items.map(|item| item.length()).sum()
 }
 
-/// The builder named in a header, if its `extraData` is a key's length.
+/// Returns the builder that a header names, if its `extraData` has the length of a key.
 pub fn builder_of(header: &Header) -> Option<PublicKey> {
     header.extra_data[..].try_into().ok().map(PublicKey)
 }
 
-/// Returns the beginning of the key of the validator that the builder names to build the next block.
+/// Returns the key prefix of the validator that the builder nominates to build the next block.
 pub fn successor_of(header: &Header) -> Option<KeyPrefix> {
     Some(KeyPrefix(header.nonce.0)).filter(|_| header.nonce != B64::ZERO)
 }
@@ -287,7 +298,7 @@ pub fn mix_hash(parent_hash: &B256, number: u64) -> B256 {
     keccak256(bytes)
 }
 
-/// Whether a block with this header carries a record.
+/// Returns whether a block with this header carries a record.
 pub fn has_record(header: &Header) -> bool {
     header
         .requests_hash
@@ -300,8 +311,8 @@ pub fn miner_of(params: &ChainParams, builder: &PublicKey) -> Address {
     recipient.unwrap_or_else(|| beneficiary_of(builder))
 }
 
-/// The account that earns the tips of the blocks of this validator on a chain without a fee recipient: the last 20 bytes of the
-/// Keccak-256 of its key.
+/// Returns the account that earns the tips of this validator's blocks on a chain without a fee
+/// recipient: the last 20 bytes of the Keccak-256 hash of the validator's key.
 pub fn beneficiary_of(builder: &PublicKey) -> Address {
     Address::from_word(keccak256(builder.0))
 }
@@ -315,35 +326,37 @@ fn request_type(record: &SignedRecord) -> u8 {
     }
 }
 
-/// The request that carries a record.
+/// Encodes a record as an EIP-7685 request.
 pub fn encode_record(record: &SignedRecord) -> Bytes {
     let mut request = vec![request_type(record)];
     borsh::BorshSerialize::serialize(record, &mut request).expect("writing to a Vec does not fail");
     request.into()
 }
 
-/// The record that a request carries.
+/// Decodes the record that a request carries. The request's type byte must match the record.
 pub fn decode_record(request: &[u8]) -> Option<SignedRecord> {
-    let (kind, data) = request.split_first()?;
-    if ![
+    let (type_byte, data) = request.split_first()?;
+    let is_record_type = [
         RECORD_REQUEST_TYPE,
         FORK_REQUEST_TYPE,
         PARAMS_REQUEST_TYPE,
         OWNED_REQUEST_TYPE,
     ]
-    .contains(kind)
-    {
+    .contains(type_byte);
+    if !is_record_type {
         return None;
     }
+
     let record = legacy::decode_record(data).ok()?;
-    (request_type(&record) == *kind).then_some(record)
+    (request_type(&record) == *type_byte).then_some(record)
 }
 
-/// EIP-7685's commitment: SHA-256 over the SHA-256 of each request that is more than its type.
+/// Computes EIP-7685's commitment: the SHA-256 of the SHA-256 hashes of all requests that have data
+/// after their type byte.
 pub fn requests_hash(requests: &[Bytes]) -> B256 {
-    let mut all = Sha256::new();
+    let mut hasher = Sha256::new();
     for request in requests.iter().filter(|request| request.len() > 1) {
-        all.update(Sha256::digest(request));
+        hasher.update(Sha256::digest(request));
     }
-    B256::from_slice(&all.finalize())
+    B256::from_slice(&hasher.finalize())
 }

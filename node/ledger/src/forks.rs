@@ -1,11 +1,14 @@
-//! Forks that records activate: the schedule is storage of an account that nobody has the key of.
+//! Stores the schedule of the forks that epoch records activate. The schedule is in the storage of
+//! a system account, for which nobody has a key.
 //!
-//! A block that carries a fork record writes the new [`ForkSchedule`] there, after its last transaction.
-//! Before a block is executed, the state below says which fork it follows. So a replay, a checkpoint, a copied state, a
-//! snapshot file and the base of a recovery have the schedule, and `eth_getProof` proves it.
+//! A block that carries a fork record writes the new [`ForkSchedule`] there, after its last
+//! transaction. The parent's state determines which fork a block follows. Because the schedule is
+//! part of the state, a replay, a checkpoint, a copied state, a snapshot file and the base of a
+//! recovery all have it, and `eth_getProof` proves it.
 //!
 //! ```text
-//! slot 0 of FORKS_ADDRESS, from the lowest 64 bits: height of the activation | its fork | fork before it | 0
+//! slot 0 of FORKS_ADDRESS, in 64-bit limbs from the lowest:
+//! height of the activation | its fork | fork before it | 0
 //! ```
 
 use alloy_consensus::Header;
@@ -32,19 +35,20 @@ const SLOT: U256 = U256::ZERO;
 pub struct UnknownFork {
     /// The fork.
     pub fork: Fork,
-    /// The block.
+    /// The height of the block.
     pub height: Height,
 }
 
-fn of_slot(value: U256) -> ForkSchedule {
-    let [height, next, in_force, _] = value.into_limbs();
+fn from_slot(value: U256) -> ForkSchedule {
+    let [height, next_fork, in_force, _] = value.into_limbs();
     if in_force == 0 {
         return ForkSchedule::default();
     }
+
     ForkSchedule {
         in_force: Fork(in_force),
-        next_activation: (next != 0).then_some(ForkActivation {
-            fork: Fork(next),
+        next_activation: (next_fork != 0).then_some(ForkActivation {
+            fork: Fork(next_fork),
             height: Height(height),
         }),
     }
@@ -52,12 +56,11 @@ fn of_slot(value: U256) -> ForkSchedule {
 
 /// Returns the slot that holds a schedule, with its value.
 pub(crate) fn to_slot(schedule: &ForkSchedule) -> (U256, U256) {
-    let next = schedule.next_activation;
-    let (height, fork) = next.map_or((0, 0), |next| (next.height.0, next.fork.0));
-    (
-        SLOT,
-        U256::from_limbs([height, fork, schedule.in_force.0, 0]),
-    )
+    let (height, next_fork) = schedule
+        .next_activation
+        .map_or((0, 0), |next| (next.height.0, next.fork.0));
+    let value = U256::from_limbs([height, next_fork, schedule.in_force.0, 0]);
+    (SLOT, value)
 }
 
 /// Returns the forks that records have activated up to this state.
@@ -66,19 +69,19 @@ pub(crate) fn to_slot(schedule: &ForkSchedule) -> (U256, U256) {
 /// When the store fails.
 pub fn fork_schedule(state: &dyn FlatState) -> Result<ForkSchedule, StateError> {
     let slot = state.storage(&account_key(&FORKS_ADDRESS), &slot_key(&SLOT))?;
-    Ok(of_slot(slot))
+    Ok(from_slot(slot))
 }
 
 impl ChainSpec {
-    /// Returns the rules of the block with this header; `schedule` is that of the state below it.
+    /// Returns the rules of the block with this header. `schedule` comes from its parent's state.
     ///
     /// # Errors
-    /// When this release does not know them.
+    /// When this release does not know the block's fork.
     pub fn rules_of(&self, header: &Header, schedule: &ForkSchedule) -> Result<Rules, UnknownFork> {
         let height = Height(header.number);
         let fork = schedule.at(height);
-        let by_record = Rules::of_fork(fork).ok_or(UnknownFork { fork, height })?;
-        Ok(by_record.max(self.rules_at(header.timestamp)))
+        let rules_by_record = Rules::of_fork(fork).ok_or(UnknownFork { fork, height })?;
+        Ok(rules_by_record.max(self.rules_at(header.timestamp)))
     }
 }
 

@@ -1,13 +1,14 @@
 //! The genesis block: geth's genesis JSON read into a header and a state.
 //!
 //! Of geth's fields, `alloc`, `gasLimit`, `timestamp`, `baseFeePerGas`, `coinbase`, `mixHash` and
-//! `nonce` count, and `number` with `parentHash` for a chain that continues another one ([`Origin`]).
-//! `extraData` is replaced by the hash of the document, so that the hash of block 0
-//! commits to the validators as well. `config` holds the fork schedule ([`crate::rules`]); `difficulty`
-//! means nothing since the merge.
+//! `nonce` take effect, as do `number` and `parentHash` for a chain that continues another one
+//! ([`Origin`]). `extraData` is replaced by the hash of the document, so that the hash of block 0
+//! commits to the validators as well. `config` holds the fork schedule ([`crate::rules`]).
+//! `difficulty` has no meaning since the merge.
 //!
-//! A document whose limits would let a block be decided that no node can store is refused
-//! ([`axolotl_common::limits`]), unless its chain exists since release 0.1 ([`ChainSpec::of_existing_chain`]).
+//! A document is refused if its limits allow a block that no node can store
+//! ([`axolotl_common::limits`]). An existing chain from release 0.1 is exempt
+//! ([`ChainSpec::of_existing_chain`]).
 //!
 //! The EIP-2935 history contract is added to every genesis that does not hold it, as geth does for
 //! its own development chains: `BLOCKHASH` is answered from it.
@@ -57,7 +58,7 @@ pub enum FieldFault {
     /// The number is too large.
     #[error("not below 2^64")]
     TooLarge,
-    /// Readers may round a number differently.
+    /// The field holds a JSON number that parsers may round differently.
     #[error("has a number with a fraction, an exponent or more than 64 bits; write it as a string")]
     Rounded,
     /// Not an address.
@@ -69,15 +70,15 @@ pub enum FieldFault {
     /// Not code in hexadecimal.
     #[error("not hexadecimal with 0x")]
     NoBytes,
-    /// The gas limit is not one that geth takes.
+    /// The gas limit is outside [`GAS_LIMITS`].
     #[error("{0} is not from {low} to {high}", low = GAS_LIMITS.start(), high = GAS_LIMITS.end())]
     GasLimit(u64),
     /// The base fee is too low.
     #[error("{fee} is below axolotl.baseFeeFloor ({floor})")]
     BaseFee {
-        /// As the document has it, wei.
+        /// The base fee in the document, in wei.
         fee: u64,
-        /// The lowest that is allowed, wei.
+        /// The lowest base fee that is allowed, in wei.
         floor: u64,
     },
     /// A base fee on a chain without one.
@@ -91,30 +92,30 @@ pub enum FieldFault {
         "above 0, it needs `parentHash`: the hash of the old chain's last block, in 64 hexadecimal digits"
     )]
     NoParent,
-    /// A parent of block 0.
+    /// The document names a parent, although the chain begins at height 0.
     #[error("needs `number`: the height of that block plus 1")]
     NoHeight,
-    /// Two entries are one account, or one slot.
+    /// Two entries name the same account, or the same slot.
     #[error("the account or slot appears twice")]
     Twice,
     /// The sum of all balances exceeds 256 bits.
     #[error("the sum of all balances exceeds 256 bits")]
     Supply,
-    /// The history contract has other code.
+    /// The account at the history contract's address has different code.
     #[error("must be that of EIP-2935; omit the account to get the default")]
     HistoryCode,
-    /// The contract of permissions has other code.
+    /// The account at the permissions contract's address has different code.
     #[error(
         "must be that of the permissions contract; `axolotl genesis template --administrator` writes it"
     )]
     PermissionsCode,
-    /// Nobody could change the lists.
+    /// Permissions are on, but there is no administrator who could assign roles.
     #[error(
         "axolotl.permissions needs an administrator in the permissions contract; `axolotl genesis template --administrator` \
          writes it"
     )]
     NoAdministrator,
-    /// The account rules would refuse every sender.
+    /// The account rules contract has no code, so every sender would be refused.
     #[error(
         "no account in `alloc` has code at this address, so every transaction would be refused"
     )]
@@ -122,13 +123,13 @@ pub enum FieldFault {
     /// The state would hold storage of an account that is empty.
     #[error("an account with neither code nor nonce has no storage")]
     StorageAlone,
-    /// The account holds the forks that records activate.
+    /// The account is reserved for the forks and parameters that epoch records activate.
     #[error("this account is reserved for fork activations and parameters; remove it")]
     Reserved,
     /// A fork that is unknown or out of place.
     #[error(transparent)]
     Fork(#[from] ForkFault),
-    /// The limits do not fit together.
+    /// The limits allow a block that cannot be stored.
     #[error(transparent)]
     Limits(#[from] UnstorableBlockError),
 }
@@ -143,13 +144,13 @@ pub struct GenesisFault {
     pub why: FieldFault,
 }
 
-/// Why a document is not a genesis: all its faults.
+/// All faults that make a document invalid as a genesis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
 pub struct GenesisError(pub Vec<GenesisFault>);
 
-/// The parameters of a chain, which follow from its genesis document. Records may change those that [`Self::genesis_params`]
-/// returns: see [`crate::params_schedule`].
+/// The parameters of a chain, which follow from its genesis document. Epoch records may change the
+/// ones that [`Self::genesis_params`] returns: see [`crate::params_schedule`].
 #[derive(Clone, Debug)]
 pub struct ChainSpec {
     /// Chain id, and hash of the genesis document.
@@ -158,62 +159,67 @@ pub struct ChainSpec {
     pub genesis: GenesisDocument,
     /// What receipt proofs show of the document. Needed only if `genesis` lacks its accounts.
     pub excerpt: Option<GenesisExcerpt>,
-    /// First gas limit of a block.
+    /// The initial gas limit of a block.
     pub gas_limit: u64,
-    /// First floor of the base fee, wei per gas.
+    /// The initial floor of the base fee, in wei per gas.
     pub base_fee_floor: u64,
-    /// First limit of an encoded block, bytes, but for the record that it may carry.
+    /// The initial size limit of an encoded block, not counting the epoch record that it may carry.
     pub max_block_bytes: usize,
-    /// Most bytes of logs in a block ([`crate::receipts::log_bytes`]); `None` on chains of earlier releases.
+    /// The limit on the bytes of logs in a block ([`crate::receipts::log_bytes`]). It is `None` on
+    /// chains created by earlier releases.
     pub max_log_bytes: Option<u64>,
-    /// First time stamp of a block at the rules of Osaka; without it Prague's hold for ever.
+    /// The timestamp from which blocks follow Osaka's rules. `None` if the genesis schedules no
+    /// Osaka.
     pub osaka_time: Option<u64>,
     /// Whether a transaction may lack a chain id (EIP-155).
     pub allows_unprotected: bool,
     /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
     pub has_permissions: bool,
-    /// Keys that may sign epoch records; without any there is never a record in a block.
+    /// The keys that may sign epoch records. If there are none, no block ever carries a record.
     pub authorities: GenesisAuthorities,
     /// Block 0.
     pub genesis_block: Block,
 }
 
 impl ChainSpec {
-    /// Reads the genesis of a new chain: its parameters, and the state of block 0 as a difference
-    /// to nothing.
+    /// Reads the genesis of a new chain. Returns its parameters, and the state of block 0 as a diff
+    /// against the empty state.
     ///
     /// # Errors
-    /// When fields are missing or wrong; all of them are named.
+    /// When fields are missing or wrong; the error lists all of them.
     pub fn from_document(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        Self::read(doc, Faults::default())
+        Self::read(doc, FaultCollector::default())
     }
 
-    /// As [`Self::from_document`], for a chain that exists and so cannot correct its genesis. One of release 0.1 is read as 0.1
-    /// read it: fork fields are ignored, any gas limit stands, and of two spellings of a slot the last in canonical order counts.
+    /// Works like [`Self::from_document`], but for an existing chain, which cannot correct its
+    /// genesis. A genesis of release 0.1 is read as that release read it: fork fields are ignored,
+    /// any gas limit is accepted, and if a slot is spelled in two ways, the last in canonical order
+    /// wins.
     ///
     /// # Errors
-    /// When fields are missing or wrong; all of them are named.
+    /// When fields are missing or wrong; the error lists all of them.
     pub fn of_existing_chain(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        let faults = Faults::of_existing_chain(&doc);
+        let faults = FaultCollector::of_existing_chain(&doc);
         Self::read(doc, faults)
     }
 
-    /// Checks that a new chain may have the fields of a document beside its accounts.
+    /// Checks that the fields of a document, other than its accounts, are valid for a new chain.
     ///
     /// # Errors
-    /// When fields are missing or wrong; all of them are named.
+    /// When fields are missing or wrong; the error lists all of them.
     pub fn check_new(doc: &GenesisDocument) -> Result<(), GenesisError> {
-        let mut faults = Faults::default();
-        Parameters::read(doc, &mut faults);
-        faults.end()
+        let mut faults = FaultCollector::default();
+        BlockFields::read(doc, &mut faults);
+        faults.into_result()
     }
 
     fn read(
         doc: GenesisDocument,
-        mut faults: Faults,
+        mut faults: FaultCollector,
     ) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        let parameters = Parameters::read(&doc, &mut faults);
+        let fields = BlockFields::read(&doc, &mut faults);
         let mut state = alloc::read(doc.value(), &mut faults);
+
         if doc.axolotl().requires_account_roles && !has_administrator(&state) {
             faults.add("alloc", FieldFault::NoAdministrator);
         }
@@ -221,40 +227,41 @@ impl ChainSpec {
             let account = state
                 .accounts
                 .get(&crate::state::account_key(&contract.0.into()));
-            if !account
+            let has_code = account
                 .copied()
                 .flatten()
-                .is_some_and(|account| account.has_code())
-            {
+                .is_some_and(|account| account.has_code());
+            if !has_code {
                 faults.add("axolotl.accountRules", FieldFault::NoRules);
             }
         }
-        faults.end()?;
+        faults.into_result()?;
+
         let root = update_root(&MemoryState::default(), &mut state);
         let root = root.expect("a state in memory can be read");
-        Ok((Arc::new(Self::new(doc, parameters, root)), state))
+        Ok((Arc::new(Self::new(doc, fields, root)), state))
     }
 
-    /// As [`Self::of_existing_chain`], where the accounts were read before; `state_root` is that of their state. A new chain
-    /// also needs [`Self::check_new`].
+    /// Works like [`Self::of_existing_chain`] for a document whose accounts were already read, and
+    /// gave `state_root`. A new chain also needs [`Self::check_new`].
     ///
     /// # Errors
-    /// When fields are missing or wrong; all of them are named.
+    /// When fields are missing or wrong; the error lists all of them.
     pub fn with_state_root(
         doc: GenesisDocument,
         state_root: B256,
     ) -> Result<Arc<Self>, GenesisError> {
-        let mut faults = Faults::of_existing_chain(&doc);
-        let parameters = Parameters::read(&doc, &mut faults);
-        faults.end()?;
-        Ok(Arc::new(Self::new(doc, parameters, state_root)))
+        let mut faults = FaultCollector::of_existing_chain(&doc);
+        let fields = BlockFields::read(&doc, &mut faults);
+        faults.into_result()?;
+        Ok(Arc::new(Self::new(doc, fields, state_root)))
     }
 
-    fn new(doc: GenesisDocument, parameters: Parameters, state_root: B256) -> Self {
-        let Parameters {
+    fn new(doc: GenesisDocument, fields: BlockFields, state_root: B256) -> Self {
+        let BlockFields {
             mut header,
             osaka_time,
-        } = parameters;
+        } = fields;
         header.state_root = state_root;
         Self {
             chain: doc.chain(),
@@ -283,7 +290,8 @@ impl ChainSpec {
         }
     }
 
-    /// Returns the highest limit of a block's bytes that the chain can have at any height. Only a record can raise it.
+    /// Returns the highest block size limit that the chain can have at any height. Only an epoch
+    /// record can raise the limit, so without an authority key the genesis value is final.
     pub fn block_bytes_ceiling(&self) -> u64 {
         match self.authorities.first_authority_key {
             Some(_) => MAX_MAX_BLOCK_BYTES,
@@ -291,10 +299,10 @@ impl ChainSpec {
         }
     }
 
-    /// The rules of a block with this time stamp.
+    /// Returns the rules that the genesis schedules for a block with this timestamp.
     pub fn rules_at(&self, timestamp: u64) -> Rules {
         match self.osaka_time {
-            Some(from) if timestamp >= from => Rules::Osaka,
+            Some(osaka_time) if timestamp >= osaka_time => Rules::Osaka,
             _ => Rules::Prague,
         }
     }
@@ -308,7 +316,7 @@ impl ChainSpec {
         }
     }
 
-    /// EIP-155 chain id.
+    /// Returns the EIP-155 chain id.
     pub fn chain_id(&self) -> u64 {
         self.chain.id.0
     }
@@ -318,34 +326,37 @@ impl ChainSpec {
         self.genesis.origin()
     }
 
-    /// Hash of the genesis block.
+    /// Returns the hash of the genesis block.
     pub fn genesis_hash_block(&self) -> B256 {
         self.genesis_block.hash()
     }
 }
 
-/// What a document says beside its accounts and its `axolotl` object.
-struct Parameters {
-    /// Header of block 0, but for the state root.
+/// The fields of a genesis document other than its accounts and its `axolotl` object.
+struct BlockFields {
+    /// The header of block 0, without its state root.
     header: Header,
     osaka_time: Option<u64>,
 }
 
-impl Parameters {
-    /// Reads the fields; those with a fault get their default.
-    fn read(doc: &GenesisDocument, faults: &mut Faults) -> Self {
+impl BlockFields {
+    /// Reads the fields. An invalid field is added to `faults`, and gets its default value.
+    fn read(doc: &GenesisDocument, faults: &mut FaultCollector) -> Self {
         let root = doc.value();
         for (field, value) in root.as_object().into_iter().flatten() {
             if check_numbers(value).is_err() {
                 faults.add_unless_legacy(field.as_str(), FieldFault::Rounded);
             }
         }
+
         let params = ChainParams::of_genesis(doc);
         let floor = params.base_fee_floor;
+
         let gas_limit = faults.required(root, "gasLimit", u64_of);
         if let Some(limit) = gas_limit.filter(|limit| !GAS_LIMITS.contains(limit)) {
             faults.add("gasLimit", FieldFault::GasLimit(limit));
         }
+
         let timestamp = faults.optional(root, "timestamp", u64_of);
         let base_fee = faults.optional(root, "baseFeePerGas", u64_of);
         match base_fee {
@@ -355,25 +366,28 @@ impl Parameters {
             Some(1..) if floor == 0 => faults.add("baseFeePerGas", FieldFault::GasFree),
             _ => {}
         }
+
         let coinbase = faults.optional(root, "coinbase", address_of);
         let mix_hash = faults.optional(root, "mixHash", word_of);
         let nonce = faults.optional(root, "nonce", u64_of);
         let parent_hash = read_parent(doc, faults);
-        for zero in ["gasUsed", "excessBlobGas", "blobGasUsed"] {
-            if faults
-                .optional(root, zero, number_of)
-                .is_some_and(|n| !n.is_zero())
-            {
-                faults.add(zero, FieldFault::NotZero);
+
+        for field in ["gasUsed", "excessBlobGas", "blobGasUsed"] {
+            let number = faults.optional(root, field, number_of);
+            if number.is_some_and(|number| !number.is_zero()) {
+                faults.add(field, FieldFault::NotZero);
             }
         }
+
         let max_log_bytes = doc.axolotl().max_log_bytes_per_block;
         let config = root.get("config").unwrap_or(&Value::Null);
         let genesis_time = timestamp.unwrap_or_default();
-        let (osaka_time, forks) = read_schedule(config, genesis_time, max_log_bytes.is_some());
-        for (name, fault) in forks {
+        let (osaka_time, fork_faults) =
+            read_schedule(config, genesis_time, max_log_bytes.is_some());
+        for (name, fault) in fork_faults {
             faults.add_unless_legacy(format!("config.{name}"), fault);
         }
+
         if let Some(gas_limit) = gas_limit.filter(|limit| GAS_LIMITS.contains(limit)) {
             let limits = BlockLimits {
                 gas_limit,
@@ -381,14 +395,15 @@ impl Parameters {
                 max_log_bytes_per_block: max_log_bytes,
             };
             if let Err(mut unstorable) = limits.check() {
-                // Advise a limit that a round can also execute.
-                let executable = default_gas_limit(&doc.axolotl().timing);
+                // Suggest a gas limit that can be both stored and executed within one round.
+                let max_executable = default_gas_limit(&doc.axolotl().timing);
                 unstorable.max_storable_gas_limit = unstorable
                     .max_storable_gas_limit
-                    .map(|most| most.min(executable));
+                    .map(|max_storable| max_storable.min(max_executable));
                 faults.add_unless_legacy("gasLimit", unstorable);
             }
         }
+
         let header = Header {
             number: doc.origin().height().0,
             parent_hash,
@@ -414,7 +429,7 @@ impl Parameters {
 }
 
 /// Reads `parentHash`, which is zero exactly if the chain begins at height 0.
-fn read_parent(doc: &GenesisDocument, faults: &mut Faults) -> B256 {
+fn read_parent(doc: &GenesisDocument, faults: &mut FaultCollector) -> B256 {
     let root = doc.value();
     if doc.origin().is_zero() {
         let parent = faults.optional(root, "parentHash", number_of);
@@ -423,6 +438,7 @@ fn read_parent(doc: &GenesisDocument, faults: &mut Faults) -> B256 {
         }
         return B256::ZERO;
     }
+
     let parent = root["parentHash"].as_str().map(digits_of);
     let parent: B256 = parent.and_then(|hex| hex.parse().ok()).unwrap_or_default();
     if parent.is_zero() {
@@ -433,13 +449,13 @@ fn read_parent(doc: &GenesisDocument, faults: &mut Faults) -> B256 {
 
 /// The faults found so far.
 #[derive(Default)]
-struct Faults {
+struct FaultCollector {
     found: Vec<GenesisFault>,
-    /// Whether the chain exists, with a genesis of release 0.1.
+    /// Whether the document is the genesis of an existing chain from release 0.1.
     is_legacy: bool,
 }
 
-impl Faults {
+impl FaultCollector {
     fn of_existing_chain(doc: &GenesisDocument) -> Self {
         Self {
             found: Vec::new(),
@@ -447,7 +463,7 @@ impl Faults {
         }
     }
 
-    /// Adds a fault that release 0.1 accepted.
+    /// Adds a fault that release 0.1 tolerated, unless the chain was created by that release.
     fn add_unless_legacy(&mut self, field: impl Into<String>, why: impl Into<FieldFault>) {
         if !self.is_legacy {
             self.add(field, why);
@@ -455,10 +471,11 @@ impl Faults {
     }
 
     /// Returns the faults, if there are any.
-    fn end(self) -> Result<(), GenesisError> {
-        match self.found.is_empty() {
-            true => Ok(()),
-            false => Err(GenesisError(self.found)),
+    fn into_result(self) -> Result<(), GenesisError> {
+        if self.found.is_empty() {
+            Ok(())
+        } else {
+            Err(GenesisError(self.found))
         }
     }
 
@@ -469,10 +486,12 @@ impl Faults {
         });
     }
 
+    /// Returns the parsed value, or records the fault under `field`.
     fn checked<T>(&mut self, field: &str, read: Result<T, FieldFault>) -> Option<T> {
         read.map_err(|why| self.add(field, why)).ok()
     }
 
+    /// Parses a field, unless it is missing or null.
     fn optional<T>(
         &mut self,
         object: &Value,
@@ -483,6 +502,7 @@ impl Faults {
         self.checked(field, read(value))
     }
 
+    /// Parses a field, and records a fault if it is missing or null.
     fn required<T>(
         &mut self,
         object: &Value,
@@ -497,12 +517,14 @@ impl Faults {
     }
 }
 
+/// Strips the `0x` prefix, if there is one.
 fn digits_of(text: &str) -> &str {
     let prefixed = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     prefixed.unwrap_or(text)
 }
 
-/// geth's `HexOrDecimal256`: text in hexadecimal with `0x`, or in decimal, or a JSON number.
+/// Parses geth's `HexOrDecimal256`: a string in decimal or in hexadecimal with `0x`, or a JSON
+/// number.
 ///
 /// # Errors
 /// When the value is none of these.
@@ -513,9 +535,10 @@ pub fn number_of(value: &Value) -> Result<U256, FieldFault> {
         Value::String(text) => {
             let digits = digits_of(text);
             let radix = if digits.len() < text.len() { 16 } else { 10 };
-            // The parser of the library accepts underscores, geth does not.
-            let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
-            plain
+            // Check the digits first: `from_str_radix` accepts underscores, but geth does not.
+            let has_only_digits =
+                !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
+            has_only_digits
                 .then(|| U256::from_str_radix(digits, radix).ok())
                 .flatten()
         }
@@ -546,7 +569,8 @@ fn word_of(value: &Value) -> Result<B256, FieldFault> {
     word_of_text(text_of(value)?)
 }
 
-/// geth's storage keys and values: up to 32 bytes in hexadecimal, the leading ones may be missing.
+/// Parses a storage key or value as geth does: up to 32 bytes in hexadecimal, of which leading
+/// zeros may be omitted.
 ///
 /// # Errors
 /// When the text is anything else.

@@ -1,23 +1,26 @@
 //! The deterministic ledger of Axolotl: blocks, genesis, EVM execution, state roots.
 //!
-//! A block goes in, and the header that it must have, its receipts and the difference that it
-//! makes to the state come out. There is no clock, no randomness and no I/O here: time and state
-//! are arguments, and the same arguments give the same block on every validator.
+//! The input is a block. The outputs are the header that the block must have, its receipts and its
+//! state diff. There is no clock, no randomness and no I/O here: time and state are arguments, and
+//! the same arguments give the same block on every validator.
 //!
 //! Blocks, transactions, receipts and the state trie are Ethereum's at the rules of Prague or Osaka
 //! ([`rules`]), so that clients can recompute every hash. The deviations:
-//! - Several blocks may bear the same timestamp; it only must not fall.
+//! - Consecutive blocks may have the same timestamp, but timestamps never decrease.
 //! - The base fee never falls below a floor of the chain ([`base_fee`]).
 //! - `extraData` holds the builder's Ed25519 key (in block 0 the hash of the genesis document),
 //!   and `miner` is derived from it ([`block::beneficiary_of`]).
 //! - `mixHash` (PREVRANDAO) is derived from parent hash and number: it is not random.
 //! - Blob transactions are refused, and there are no withdrawals.
-//! - Transactions without a chain id are valid where the genesis says so ([`ChainSpec::allows_unprotected`]).
+//! - Transactions without a chain id are valid where the genesis says so
+//!   ([`ChainSpec::allows_unprotected`]).
 //! - Senders and deployers need a role where the genesis says so ([`permissions`]).
-//! - The bytes of logs in a block have a limit of the chain ([`ChainSpec::max_log_bytes`]).
+//! - The chain limits the bytes of logs in a block ([`ChainSpec::max_log_bytes`]).
 //! - The only EIP-7685 request is an epoch record of Axolotl ([`block::RECORD_REQUEST_TYPE`]).
-//! - A record may activate a later fork at a height ([`forks`]), or change limits, fees and permissions ([`params`]).
-//! - A chain may name a fee recipient, which is then the `miner` and gets the base fees too, and a block reward.
+//! - A record may activate a later fork at a height ([`forks`]), or change limits, fees and
+//!   permissions ([`params`]).
+//! - A chain may name a fee recipient, which is then the `miner` and gets the base fees too, and a
+//!   block reward.
 //! - The EIP-2935 history contract is part of every genesis: `BLOCKHASH` is answered from it, so
 //!   that execution depends on nothing but the parent's header and state.
 

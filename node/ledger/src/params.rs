@@ -1,7 +1,8 @@
-//! Parameters that records change: their schedule is storage of the account that holds that of the [forks](crate::forks).
+//! Chain parameters that epoch records can change. Their schedule is kept in the storage of the
+//! account that also holds the schedule of [forks](crate::forks).
 //!
-//! Until the first parameter record the slots are empty, and the values of the genesis apply. Each word lists its 64-bit parts
-//! from the lowest:
+//! Until the first parameter record the slots are empty, and the values of the genesis apply. Each
+//! word lists its 64-bit parts from the lowest:
 //!
 //! ```text
 //! slots 1 to 4 of FORKS_ADDRESS, the parameters in force:
@@ -35,16 +36,17 @@ use crate::{
 
 const IN_FORCE_SLOT: u64 = 1;
 const NEXT_SLOT: u64 = 5;
-const HEIGHT_SLOT: u64 = 9;
+const ACTIVATION_HEIGHT_SLOT: u64 = 9;
 const RULES_IN_FORCE_SLOT: u64 = 10;
 const NEXT_RULES_SLOT: u64 = 11;
-/// Position of the oldest release among the switches, in bits.
+/// The bit position of the oldest release within the switches.
 const RELEASE_SHIFT: u32 = 8;
 
+/// Packs the parameters, except for the account rules, into four storage words.
 fn to_words(params: &ChainParams) -> [U256; 4] {
     let recipient = params.fee_recipient.unwrap_or(AccountAddress::ZERO);
     let [low, middle, high, _] = U256::from_be_slice(&recipient.0).into_limbs();
-    let multiple = params.max_base_fee_multiple.map_or(0, NonZeroU64::get);
+    let fee_multiple = params.max_base_fee_multiple.map_or(0, NonZeroU64::get);
     let release = params.oldest_release.map_or(0, |release| release as u64);
     [
         U256::from_limbs([
@@ -61,16 +63,18 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
                 | u64::from(params.authority_signs_short_form) << 1
                 | release << RELEASE_SHIFT,
         ]),
-        U256::from_limbs([low, middle, high, multiple]),
+        U256::from_limbs([low, middle, high, fee_multiple]),
         U256::from(params.block_reward.0),
     ]
 }
 
+/// Returns the address of the account rules contract as a storage word, or zero if there is none.
 fn rules_word(params: &ChainParams) -> U256 {
     U256::from_be_slice(&params.account_rules.unwrap_or(AccountAddress::ZERO).0)
 }
 
-fn of_words([limits, pace, recipient, reward]: [U256; 4], rules: U256) -> ChainParams {
+/// Unpacks the output of [`to_words`] and [`rules_word`].
+fn from_words([limits, fees_and_timing, recipient, reward]: [U256; 4], rules: U256) -> ChainParams {
     let [
         gas_limit,
         max_block_bytes,
@@ -82,8 +86,9 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4], rules: U256) -> ChainP
         min_block_interval_ms,
         empty_block_interval_ms,
         switches,
-    ] = pace.into_limbs();
-    let [.., multiple] = recipient.into_limbs();
+    ] = fees_and_timing.into_limbs();
+    let [.., fee_multiple] = recipient.into_limbs();
+
     let recipient = Address::from_word(recipient.into());
     ChainParams {
         gas_limit,
@@ -93,7 +98,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4], rules: U256) -> ChainP
         base_fee_floor,
         min_block_interval_ms,
         empty_block_interval_ms,
-        max_base_fee_multiple: NonZeroU64::new(multiple),
+        max_base_fee_multiple: NonZeroU64::new(fee_multiple),
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
         requires_account_roles: switches & 1 != 0,
@@ -113,7 +118,7 @@ pub fn has_params_record(state: &dyn FlatState) -> Result<bool, StateError> {
     Ok(!word.is_zero())
 }
 
-/// Returns the parameters of the blocks above this state, and of its own block.
+/// Returns the parameters for the block of this state, and for the blocks above it.
 ///
 /// # Errors
 /// When the store fails.
@@ -126,23 +131,25 @@ pub fn params_schedule(
     if !has_params_record(state)? {
         return Ok(spec.genesis_params().into());
     }
-    let read = |first: u64, rules_slot: u64| {
+
+    let read_params = |first_slot: u64, rules_slot: u64| {
         let words = [
-            word(first)?,
-            word(first + 1)?,
-            word(first + 2)?,
-            word(first + 3)?,
+            word(first_slot)?,
+            word(first_slot + 1)?,
+            word(first_slot + 2)?,
+            word(first_slot + 3)?,
         ];
-        Ok::<_, StateError>(of_words(words, word(rules_slot)?))
+        Ok::<_, StateError>(from_words(words, word(rules_slot)?))
     };
-    let next = match Height(word(HEIGHT_SLOT)?.saturating_to()) {
+
+    let next = match Height(word(ACTIVATION_HEIGHT_SLOT)?.saturating_to()) {
         Height(0) => None,
         height => Some(ScheduledParams {
             activation_height: height,
-            params: read(NEXT_SLOT, NEXT_RULES_SLOT)?,
+            params: read_params(NEXT_SLOT, NEXT_RULES_SLOT)?,
         }),
     };
-    let in_force = read(IN_FORCE_SLOT, RULES_IN_FORCE_SLOT)?;
+    let in_force = read_params(IN_FORCE_SLOT, RULES_IN_FORCE_SLOT)?;
     Ok(ParamsSchedule {
         in_force,
         scheduled_params: next,
@@ -151,40 +158,42 @@ pub fn params_schedule(
 
 /// Returns the slots that hold a schedule, with their values.
 pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256, U256)> + use<> {
-    let next = schedule.scheduled_params.map(|next| to_words(&next.params));
-    let height = U256::from(
-        schedule
-            .scheduled_params
-            .map_or(0, |next| next.activation_height.0),
-    );
-    let words = [to_words(&schedule.in_force), next.unwrap_or_default()];
-    let next_rules = schedule
-        .scheduled_params
-        .map(|next| rules_word(&next.params));
+    let scheduled = schedule.scheduled_params;
+    let next_words = scheduled.map(|next| to_words(&next.params));
+    let next_rules = scheduled.map(|next| rules_word(&next.params));
+    let activation_height = U256::from(scheduled.map_or(0, |next| next.activation_height.0));
+
+    // The slots are consecutive, in the order that the module documentation lists.
+    let words = [to_words(&schedule.in_force), next_words.unwrap_or_default()];
     let rules = [
         rules_word(&schedule.in_force),
         next_rules.unwrap_or_default(),
     ];
-    let words = words.into_iter().flatten().chain([height]).chain(rules);
-    (IN_FORCE_SLOT..).map(U256::from).zip(words)
+    let values = words
+        .into_iter()
+        .flatten()
+        .chain([activation_height])
+        .chain(rules);
+    (IN_FORCE_SLOT..).map(U256::from).zip(values)
 }
 
-/// Returns the largest encoded block with the record that it may carry, where `max_block_bytes` is the limit without one.
+/// Returns the maximum size of an encoded block including an epoch record. `max_block_bytes` is the
+/// limit without a record.
 pub fn max_encoded_bytes(max_block_bytes: u64) -> usize {
     bytes(max_block_bytes).saturating_add(MAX_RECORD_BYTES + RLP_HEAD_BYTES)
 }
 
-/// Returns the room for the encoded transactions of a block, bytes.
+/// Returns the number of bytes that a block has for its encoded transactions.
 pub fn max_transactions_bytes(params: &ChainParams) -> usize {
     bytes(params.max_block_bytes).saturating_sub(MAX_FRAME_BYTES)
 }
 
-/// Returns the longest code that creates a contract, bytes (EIP-3860).
+/// Returns the maximum size of initcode, in bytes (EIP-3860).
 pub(crate) fn max_initcode_bytes(params: &ChainParams) -> usize {
     bytes(params.max_code_bytes).saturating_mul(2)
 }
 
-/// Returns a limit as a length.
+/// Converts a size limit to `usize`, saturating.
 pub fn bytes(limit: u64) -> usize {
     usize::try_from(limit).unwrap_or(usize::MAX)
 }
@@ -192,7 +201,7 @@ pub fn bytes(limit: u64) -> usize {
 /// Why a text is not an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressFault {
-    /// Other characters, or another length.
+    /// The text has the wrong length, or characters that are not hexadecimal digits.
     #[error("expected an address: 0x and 40 hexadecimal digits")]
     Form,
     /// The mix of upper and lower case is not that of EIP-55.
@@ -200,16 +209,18 @@ pub enum AddressFault {
     Checksum,
 }
 
-/// Reads an address that a person typed. One in mixed case must have its checksum.
+/// Parses an address that a person typed. An address in mixed case must have a valid EIP-55
+/// checksum.
 ///
 /// # Errors
-/// When it is none.
+/// When the text is not an address, or its checksum is wrong.
 pub fn typed_address(text: &str) -> Result<AccountAddress, AddressFault> {
     let address = crate::genesis::read_address(text).map_err(|_| AddressFault::Form)?;
     let digits = &text[text.len() - 40..];
-    let is_mixed = digits != digits.to_lowercase() && digits != digits.to_uppercase();
-    match is_mixed && !address.to_checksum(None).ends_with(digits) {
-        true => Err(AddressFault::Checksum),
-        false => Ok(AccountAddress(address.into_array())),
+
+    let is_mixed_case = digits != digits.to_lowercase() && digits != digits.to_uppercase();
+    if is_mixed_case && !address.to_checksum(None).ends_with(digits) {
+        return Err(AddressFault::Checksum);
     }
+    Ok(AccountAddress(address.into_array()))
 }

@@ -10,7 +10,7 @@ use crate::block::{
     BlockError, MAX_ENCODED_BYTES, MAX_REQUESTS, MIN_TRANSACTION_BYTES, requests_hash,
 };
 
-/// An encoded block taken apart.
+/// An encoded block, split into its header, transactions and requests.
 pub(crate) struct Parts<'a> {
     pub(crate) header: Header,
     /// EIP-2718 encodings.
@@ -20,23 +20,26 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Takes bytes apart that are exactly one block.
+    /// Splits bytes that must hold exactly one block.
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, BlockError> {
         if bytes.len() > MAX_ENCODED_BYTES {
             return Err(BlockError::TooLong(bytes.len()));
         }
+
         let mut rest = bytes;
         let mut body = RlpHeader::decode_bytes(&mut rest, true)?;
         if !rest.is_empty() {
             return Err(BlockError::TrailingBytes);
         }
-        let before = body;
+
+        let header_onwards = body;
         let header = Header::decode(&mut body)?;
-        // Another encoding of the same header would be another block of the same hash.
-        let raw_header = &before[..before.len() - body.len()];
+        // Require the canonical encoding. Otherwise different bytes could have the same block hash.
+        let raw_header = &header_onwards[..header_onwards.len() - body.len()];
         if alloy_rlp::encode(&header) != raw_header {
             return Err(BlockError::HeaderEncoding);
         }
+
         let mut list = RlpHeader::decode_bytes(&mut body, true)?;
         let mut transactions = Vec::new();
         while !list.is_empty() {
@@ -46,6 +49,7 @@ impl<'a> Parts<'a> {
             }
             transactions.push(raw);
         }
+
         let mut list = RlpHeader::decode_bytes(&mut body, true)?;
         let mut requests = Vec::new();
         while !list.is_empty() {
@@ -58,6 +62,7 @@ impl<'a> Parts<'a> {
             }
             requests.push(Bytes::copy_from_slice(request));
         }
+
         if !body.is_empty() {
             return Err(BlockError::TooManyParts);
         }
@@ -69,25 +74,27 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Reads the header of an encoded block and checks that it commits to the rest, without decoding a
-/// transaction or executing anything. So bytes that came with a signed hash are known to be that
+/// Reads the header of an encoded block and checks that it commits to the body, without decoding a
+/// transaction or executing anything. This shows that bytes which came with a signed hash are that
 /// block's, whichever peer relayed them.
 ///
 /// # Errors
 /// When the bytes are not exactly one block, or the header commits to another body.
 pub fn read_header(bytes: &[u8]) -> Result<Header, BlockError> {
     let parts = Parts::read(bytes)?;
-    let commits = parts.header.transactions_root == ordered_trie_root_encoded(&parts.transactions)
+    let commits_to_body = parts.header.transactions_root
+        == ordered_trie_root_encoded(&parts.transactions)
         && parts.header.requests_hash.unwrap_or(EMPTY_REQUESTS_HASH)
             == requests_hash(&parts.requests);
-    if commits {
+    if commits_to_body {
         Ok(parts.header)
     } else {
         Err(BlockError::OtherBody)
     }
 }
 
-/// Reads the header of an encoded block, whatever the rest is: for a block that is executed next, which compares all of it.
+/// Reads the header of an encoded block without checking that it commits to the body. Use this for
+/// a block that is executed next, since execution compares everything.
 ///
 /// # Errors
 /// When the bytes are not exactly one block.
@@ -98,10 +105,9 @@ pub fn peek_header(bytes: &[u8]) -> Result<Header, BlockError> {
 /// Returns the planned record that an encoded block carries, without executing the block.
 pub fn read_planned(bytes: &[u8]) -> Option<axolotl_common::SignedRecord> {
     let parts = Parts::read(bytes).ok()?;
-    let mut records = parts
+    parts
         .requests
         .iter()
-        .filter_map(|r| crate::block::decode_record(r));
-    let planned = |signed: &axolotl_common::SignedRecord| signed.record.kind.is_planned();
-    records.find(planned)
+        .filter_map(|request| crate::block::decode_record(request))
+        .find(|signed| signed.record.kind.is_planned())
 }

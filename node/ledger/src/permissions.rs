@@ -1,16 +1,18 @@
 //! Who may send transactions, and who may create contracts.
 //!
-//! Where the genesis (`axolotl.permissions`) or a record says so, a contract at [`PERMISSIONS_ADDRESS`] holds a [`Role`] for each account
-//! in the slot with the account's number. The rule reads that storage, and never calls the contract: one or two reads for
-//! each transaction, and none on other chains. The list is a part of the state, so a replay, a copied state and a restored
-//! snapshot have it without further care.
+//! If the genesis (`axolotl.permissions`) or an epoch record turns permissions on, a contract at
+//! [`PERMISSIONS_ADDRESS`] holds a [`Role`] for each account, in the slot whose number is the
+//! account's address. The ledger reads that storage and never calls the contract. This costs one or
+//! two reads per transaction, and none on chains without permissions. The roles are part of the
+//! state, so replays, state sync and restored snapshots need no special handling.
 //!
-//! - The *sender* is the account that signed the transaction. Accounts that authorize code (EIP-7702) need no role: their
-//!   authorizations take effect only in a transaction of somebody who has one.
-//! - The *deployer* is the sender as well, whichever contract executes `CREATE` or `CREATE2` in its transaction. Otherwise a
-//!   factory would let everybody deploy.
+//! - The *sender* is the account that signed the transaction. Accounts that authorize code
+//!   (EIP-7702) need no role: their authorizations take effect only in a transaction of somebody
+//!   who has one.
+//! - The *deployer* is the sender as well, whichever contract executes `CREATE` or `CREATE2` in its
+//!   transaction. Otherwise a factory would let everybody deploy.
 //!
-//! The role of the zero address is what every account has at least.
+//! The role of the zero address is the minimum role of every account.
 //!
 //! # The contract
 //!
@@ -25,12 +27,15 @@
 //!   account != CALLER, account != ORIGIN              "own role cannot be changed"
 //! ```
 //!
-//! After each change, an administrator is left, and an account that can send to it: nobody can lock everybody out.
+//! After each change, there is still an administrator, and an account that can send a transaction
+//! to that administrator. So no change can lock everybody out.
 //!
 //! # Replacing administrators
 //!
-//! A record of owners or offline keys may replace administrators where [`REPLACEABLE_SLOT`] is set, which the contract cannot
-//! write. Elsewhere an administrator opts in by giving the contract's own address that role; the first such record then sets the slot.
+//! An epoch record that owners or offline keys approve may replace the administrators if
+//! [`REPLACEABLE_SLOT`] is set. The contract cannot write that slot. If the slot is not set, an
+//! administrator opts in by giving the administrator role to the contract's own address. The first
+//! such record then sets the slot.
 
 use alloy_primitives::{Address, B256, Bytes, U256, address, hex};
 use axolotl_common::ChainParams;
@@ -43,7 +48,8 @@ use crate::{
 /// Address of the contract that holds the roles; its last bytes are "Perm".
 pub const PERMISSIONS_ADDRESS: Address = address!("000000000000000000000000000000005065726d");
 
-/// The first slot above those of accounts.
+/// The slot that is set if epoch records may replace administrators. It is 2^160, the first slot
+/// that belongs to no address.
 pub const REPLACEABLE_SLOT: U256 = U256::from_limbs([0, 0, 1 << 32, 0]);
 
 /// Code of the contract, as [the page above](self) describes it.
@@ -65,7 +71,7 @@ pub enum Role {
     Nobody = 0,
     /// Send transactions that create no contract.
     Sender = 1,
-    /// Create contracts, too. What everybody may do on a chain without lists.
+    /// Create contracts, too. Every account has this role on a chain without permissions.
     #[default]
     Deployer = 2,
     /// Change the roles of others, too.
@@ -73,13 +79,13 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role that a slot of the contract holds.
+    /// Returns the role that a slot of the contract holds.
     fn of_slot(value: U256) -> Self {
         match value.saturating_to::<u8>() {
             1 => Self::Sender,
             2 => Self::Deployer,
             3 => Self::Administrator,
-            // Zero, or what a genesis made up.
+            // Zero, or an undefined value from the genesis.
             _ => Self::Nobody,
         }
     }
@@ -92,16 +98,18 @@ impl Role {
         account: Address,
         mut storage: impl FnMut(U256) -> Result<U256, StateError>,
     ) -> Result<Self, StateError> {
-        let own = Self::of_slot(storage(U256::from_be_slice(account.as_slice()))?);
-        if own >= Self::Deployer {
-            return Ok(own);
+        let own_role = Self::of_slot(storage(U256::from_be_slice(account.as_slice()))?);
+        if own_role >= Self::Deployer {
+            return Ok(own_role);
         }
-        // Only a listed account is an administrator.
-        let of_all = Self::of_slot(storage(U256::ZERO)?).min(Self::Deployer);
-        Ok(own.max(of_all))
+
+        // The zero address holds the minimum role of all accounts, but it cannot make them
+        // administrators.
+        let minimum_role = Self::of_slot(storage(U256::ZERO)?).min(Self::Deployer);
+        Ok(own_role.max(minimum_role))
     }
 
-    /// Returns the role of an account in a state; [`Role::default`] on a chain without lists.
+    /// Returns the role of an account in a state; [`Role::default`] on a chain without permissions.
     ///
     /// # Errors
     /// When the store fails.
@@ -120,7 +128,8 @@ impl Role {
     /// Checks whether a sender with this role may have its transaction in a block.
     ///
     /// # Errors
-    /// When it may not.
+    /// When the role does not allow sending, or `creates` is set and the role does not allow
+    /// deploying.
     pub fn check(self, sender: Address, creates: bool) -> Result<(), TransactionError> {
         match self {
             Self::Nobody => Err(TransactionError::SenderNotPermitted { sender }),
@@ -136,8 +145,8 @@ impl Role {
 /// When the store fails.
 pub fn administrators_are_replaceable(state: &dyn FlatState) -> Result<bool, StateError> {
     let read = |slot| state.storage(&account_key(&PERMISSIONS_ADDRESS), &slot_key(&slot));
-    let own_role = Role::of_slot(read(U256::from_be_slice(PERMISSIONS_ADDRESS.as_slice()))?);
-    Ok(own_role == Role::Administrator || !read(REPLACEABLE_SLOT)?.is_zero())
+    let contract_role = Role::of_slot(read(U256::from_be_slice(PERMISSIONS_ADDRESS.as_slice()))?);
+    Ok(contract_role == Role::Administrator || !read(REPLACEABLE_SLOT)?.is_zero())
 }
 
 /// Returns the code of the contract.
@@ -145,7 +154,8 @@ pub fn permissions_code() -> Bytes {
     hex::decode(CODE).expect("a constant in hexadecimal").into()
 }
 
-/// Returns whether a slot, by its key in the state, makes an account an administrator. The zero address is none.
+/// Returns whether a slot, given by its hashed key, makes an account an administrator. The zero
+/// address never counts as an administrator.
 pub fn is_administrator(slot: &B256, value: U256) -> bool {
     Role::of_slot(value) == Role::Administrator && *slot != slot_key(&U256::ZERO)
 }

@@ -16,25 +16,26 @@ use crate::{Block, Transaction, Tx, failures::Failure};
 pub struct Receipt {
     /// EIP-2718 type of the transaction.
     pub tx_type: TxType,
-    /// Whether its effects stand. A failed one only paid its gas.
+    /// Whether the transaction succeeded. A failed transaction only pays for its gas.
     pub success: bool,
-    /// Gas that it used.
+    /// The gas that the transaction used.
     pub gas_used: u64,
-    /// Gas used in the block up to and with it.
+    /// The gas used in the block up to and including this transaction.
     pub cumulative_gas_used: u64,
-    /// Logs of its contracts.
+    /// The logs that the transaction emitted.
     pub logs: Vec<Log>,
-    /// The contract that it created.
+    /// The address of the contract that the transaction created.
     pub contract_address: Option<Address>,
     /// Price per gas that was paid, wei.
     pub effective_gas_price: u128,
-    /// How it failed, if it did and this node knows. No part of [`Receipt::encode`]: see [`crate::failures`].
+    /// How the transaction failed, if it did and this node knows. [`Receipt::encode`] omits this
+    /// field: see [`crate::failures`].
     pub failure: Option<Failure>,
 }
 
 /// The stored form. [`ReceiptOutline`] depends on the order of its fields.
 #[derive(RlpEncodable, RlpDecodable)]
-struct Stored {
+struct StoredReceipt {
     tx_type: u8,
     success: bool,
     gas_used: u64,
@@ -45,7 +46,7 @@ struct Stored {
     effective_gas_price: u128,
 }
 
-/// What a reader needs of the receipts that it skips.
+/// The fields that a reader needs from a receipt that it skips without decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReceiptOutline {
     /// See [`Receipt::success`].
@@ -69,6 +70,7 @@ impl ReceiptOutline {
         let success = !RlpHeader::decode_bytes(&mut fields, false)?.is_empty();
         let _gas_used = RlpHeader::decode_bytes(&mut fields, false)?;
         let _cumulative_gas_used = RlpHeader::decode_bytes(&mut fields, false)?;
+
         let mut list = RlpHeader::decode_bytes(&mut fields, true)?;
         let mut logs = 0;
         while !list.is_empty() {
@@ -85,8 +87,8 @@ impl ReceiptOutline {
 pub struct ReceiptError(pub String);
 
 impl Receipt {
-    /// Creates the receipt of an executed transaction. `gas_before` is the gas used in the block before it, `base_fee`
-    /// the block's base fee in wei.
+    /// Creates the receipt of an executed transaction. `gas_before` is the gas used in the block
+    /// before it, `base_fee` the block's base fee in wei.
     pub(crate) fn new(
         tx: &Transaction,
         base_fee: u64,
@@ -98,7 +100,7 @@ impl Receipt {
             success,
             gas_used,
             cumulative_gas_used: gas_before.saturating_add(gas_used),
-            // As in geth: also of a creation that failed.
+            // As in geth, a failed creation has a contract address too.
             contract_address: tx
                 .envelope()
                 .is_create()
@@ -109,7 +111,7 @@ impl Receipt {
         }
     }
 
-    /// Ethereum's receipt, as the receipts trie holds it.
+    /// Returns Ethereum's receipt, as the receipts trie holds it.
     pub fn envelope(&self) -> ReceiptEnvelope {
         let receipt = ConsensusReceipt {
             status: Eip658Value::Eip658(self.success),
@@ -126,9 +128,9 @@ impl Receipt {
         }
     }
 
-    /// The form that a node stores; everything is in it that cannot be had from the block.
+    /// Encodes the receipt for storage, with everything that cannot be derived from the block.
     pub fn encode(&self) -> Vec<u8> {
-        let stored = Stored {
+        let stored = StoredReceipt {
             tx_type: self.tx_type.into(),
             success: self.success,
             gas_used: self.gas_used,
@@ -147,7 +149,7 @@ impl Receipt {
     pub fn decode(bytes: &[u8]) -> Result<Self, ReceiptError> {
         let error = |e: &dyn std::fmt::Display| ReceiptError(e.to_string());
         let mut rest = bytes;
-        let stored = Stored::decode(&mut rest).map_err(|e| error(&e))?;
+        let stored = StoredReceipt::decode(&mut rest).map_err(|e| error(&e))?;
         if !rest.is_empty() {
             return Err(error(&"trailing bytes"));
         }
@@ -170,37 +172,47 @@ impl Receipt {
 /// Returns the size of logs that counts towards a chain's `maxLogBytes`: the address, the topics
 /// and the data of each.
 pub fn log_bytes(logs: &[Log]) -> u64 {
-    let one = |log: &Log| Address::len_bytes() + 32 * log.topics().len() + log.data.data.len();
-    logs.iter().map(|log| one(log) as u64).sum()
+    let size_of_log =
+        |log: &Log| Address::len_bytes() + 32 * log.topics().len() + log.data.data.len();
+    logs.iter().map(|log| size_of_log(log) as u64).sum()
 }
 
-/// Returns the most bytes that a receipt with these logs takes in the block log, with its sender.
+/// Returns an upper bound on the bytes that a receipt with these logs takes in the block log,
+/// including its sender.
 pub(crate) fn stored_bytes(logs: &[Log]) -> u64 {
     let encoded: usize = logs.iter().map(alloy_rlp::Encodable::length).sum();
     RECEIPT_BYTES + encoded as u64
 }
 
-/// Returns whether these are the receipts of a block. Its header commits to outcomes, gas and logs; everything else
-/// follows from the transactions.
+/// Returns whether these are the receipts of a block. Its header commits to outcomes, gas and logs;
+/// everything else follows from the transactions.
 pub fn are_receipts_of(block: &Block, receipts: &[Receipt]) -> bool {
     let mut gas_before = 0;
     let base_fee = block.header.base_fee_per_gas.unwrap_or_default();
-    let follows = |(tx, receipt): (&Tx, &Receipt)| {
+    let matches_transaction = |(tx, receipt): (&Tx, &Receipt)| {
         let gas_used = receipt.cumulative_gas_used.saturating_sub(gas_before);
         let outcome = (receipt.success, receipt.logs.clone());
         let expected = Receipt::new(tx, base_fee, (gas_before, gas_used), outcome);
         gas_before = receipt.cumulative_gas_used;
-        Receipt {
+
+        // The failure is local knowledge that does not follow from the block, so it is not checked.
+        let expected = Receipt {
             failure: receipt.failure.clone(),
             ..expected
-        } == *receipt
+        };
+        expected == *receipt
     };
+
     block.transactions.len() == receipts.len()
         && receipts_root_and_bloom(receipts).0 == block.header.receipts_root
-        && block.transactions.iter().zip(receipts).all(follows)
+        && block
+            .transactions
+            .iter()
+            .zip(receipts)
+            .all(matches_transaction)
 }
 
-/// Root of the receipts trie, and the bloom filter over all logs of a block.
+/// Returns the root of the receipts trie, and the bloom filter over all logs of a block.
 pub fn receipts_root_and_bloom(receipts: &[Receipt]) -> (B256, Bloom) {
     let envelopes: Vec<ReceiptEnvelope> = receipts.iter().map(Receipt::envelope).collect();
     let bloom = envelopes

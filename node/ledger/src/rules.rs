@@ -1,17 +1,18 @@
 //! Which of Ethereum's rules a block follows: the fork schedule of a genesis.
 //!
-//! Each chain follows the rules of Prague from block 0 on, and those of Osaka from the first block whose
-//! time stamp is not below `config.osakaTime`. Without `osakaTime` it stays with Prague, as the chains of
-//! earlier releases do, until a record activates a later fork ([`crate::forks`]).
+//! Each chain follows the rules of Prague from block 0 on, and those of Osaka from the first block
+//! whose time stamp is not below `config.osakaTime`. Without `osakaTime` it stays with Prague, as
+//! the chains of earlier releases do, until a record activates a later fork ([`crate::forks`]).
 //!
-//! Earlier releases took a genesis with `osakaTime` and ignored it, so the field alone would let two
-//! releases disagree about the same chain. It is valid only together with `axolotl.maxLogBytes`, which
-//! earlier releases refuse as unknown; that also keeps a chain which ran at the rules of Prague in spite
-//! of its genesis from being read by others.
+//! Earlier releases accepted a genesis with `osakaTime` and ignored the field, so the field alone
+//! would let two releases disagree about the same chain. It is therefore valid only together with
+//! `axolotl.maxLogBytes`, which earlier releases refuse as unknown. This also keeps a chain that
+//! ran under Prague's rules despite its `osakaTime` from being read under different rules.
 //!
-//! The older forks of geth's `config` are checked where `maxLogBytes` shows that the document was made for
-//! this release or a later one: a fork that the document puts after block 0 would be ignored otherwise. A
-//! fork that this release does not know is refused. An existing chain of release 0.1 ignores all fork fields, as 0.1 did.
+//! The older forks in geth's `config` are checked if `maxLogBytes` shows that the document was made
+//! for this release or a later one. Without the check, a fork scheduled after block 0 would be
+//! silently ignored. A fork that this release does not know is refused. An existing chain from
+//! release 0.1 ignores all fork fields, as 0.1 did.
 
 use axolotl_common::{
     Fork,
@@ -20,7 +21,7 @@ use axolotl_common::{
 use serde_json::Value;
 
 /// Fork blocks of geth's `config` that lie before Prague.
-pub(crate) const OLDER_BLOCKS: [&str; 13] = [
+pub(crate) const OLDER_FORK_BLOCKS: [&str; 13] = [
     "homesteadBlock",
     "eip150Block",
     "eip155Block",
@@ -36,13 +37,13 @@ pub(crate) const OLDER_BLOCKS: [&str; 13] = [
     "grayGlacierBlock",
 ];
 /// Fork times of geth's `config` up to Prague, in their order.
-pub(crate) const OLDER_TIMES: [&str; 3] = ["shanghaiTime", "cancunTime", "pragueTime"];
-/// Fields that look like forks and change no rule here.
-const NO_FORKS: [&str; 2] = ["daoForkBlock", "mergeNetsplitBlock"];
-/// The fork that comes next here.
+pub(crate) const OLDER_FORK_TIMES: [&str; 3] = ["shanghaiTime", "cancunTime", "pragueTime"];
+/// Fields that look like forks, but change no rule of this ledger.
+const IRRELEVANT_FORK_FIELDS: [&str; 2] = ["daoForkBlock", "mergeNetsplitBlock"];
+/// The field that schedules Osaka, the first fork after Prague.
 pub(crate) const OSAKA_TIME: &str = "osakaTime";
 /// Switches of geth for a state tree that this ledger does not have.
-const OTHER_TREES: [&str; 2] = ["enableVerkleAtGenesis", "enableUBTAtGenesis"];
+const UNSUPPORTED_TREE_SWITCHES: [&str; 2] = ["enableVerkleAtGenesis", "enableUBTAtGenesis"];
 
 /// The rules of Ethereum that a block follows, older ones first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +77,7 @@ impl Rules {
         }
     }
 
-    /// Name of the fork.
+    /// Returns the name of the fork.
     pub fn name(self) -> &'static str {
         match self {
             Self::Prague => "Prague",
@@ -88,7 +89,7 @@ impl Rules {
 /// A fault of a field in `config`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForkFault {
-    /// Not a number where geth has one.
+    /// The value is not a number, although geth expects one.
     #[error("expected a whole number, as geth writes it")]
     NotANumber,
     /// A fork that this release does not know.
@@ -96,7 +97,7 @@ pub enum ForkFault {
         "this release does not know the fork, and would ignore it; take it out, or use a release that knows it"
     )]
     Unknown,
-    /// A fork that every chain has from block 0 on.
+    /// A fork that every chain has from block 0 on is scheduled later.
     #[error(
         "{found} is after block 0 (limit {limit}), but every chain follows the rules up to Prague from block 0 on; \
          write 0"
@@ -107,17 +108,18 @@ pub enum ForkFault {
         /// Largest valid value: 0 for a block, the time of block 0 for a time.
         limit: u64,
     },
-    /// A fork before the one that it builds on.
+    /// A fork is scheduled before the fork that it builds on.
     #[error("{found} is before {earlier} ({limit}); forks must activate in order")]
     Order {
         /// Value in the document.
         found: u64,
         /// The earlier fork's field.
         earlier: &'static str,
-        /// Its time.
+        /// The earlier fork's time.
         limit: u64,
     },
-    /// Osaka in a document that an earlier release would take as well.
+    /// Osaka is scheduled in a document that an earlier release would also accept, ignoring the
+    /// fork.
     #[error(
         "needs `axolotl.maxLogBytes` beside it (such as {}): releases before Osaka ignore this field and \
          follow other rules, and only that one makes them refuse the document",
@@ -126,17 +128,17 @@ pub enum ForkFault {
     NeedsLogLimit,
 }
 
-/// Whether a field of `config` that is none of the known forks would change the rules.
+/// Returns whether a field of `config` that is not a known fork would change the rules.
 pub(crate) fn is_unknown_fork(name: &str, value: &Value) -> bool {
-    if OTHER_TREES.contains(&name) {
+    if UNSUPPORTED_TREE_SWITCHES.contains(&name) {
         return value.as_bool() != Some(false);
     }
-    // Upper and lower case do not matter to geth, so "osakatime" is not just an unknown field.
+    // geth ignores letter case, so a name such as "osakatime" would schedule a fork there.
     let lower = name.to_lowercase();
-    !NO_FORKS.contains(&name) && (lower.ends_with("time") || lower.ends_with("block"))
+    !IRRELEVANT_FORK_FIELDS.contains(&name) && (lower.ends_with("time") || lower.ends_with("block"))
 }
 
-/// Reads the fork schedule: the time of Osaka, and the faults with the names of their fields in
+/// Reads the fork schedule. Returns the time of Osaka, and each fault with the name of its field in
 /// `config`.
 pub(crate) fn read_schedule(
     config: &Value,
@@ -147,35 +149,39 @@ pub(crate) fn read_schedule(
     let Some(config) = config.as_object() else {
         return (None, faults);
     };
-    let mut osaka = None;
-    let mut prague = None;
+
+    let mut osaka_time = None;
+    let mut prague_time = None;
     for (name, value) in config.iter().filter(|(_, value)| !value.is_null()) {
-        let known = name.as_str();
-        let is_block = OLDER_BLOCKS.contains(&known);
-        let is_time = OLDER_TIMES.contains(&known);
-        let mut add = |fault| faults.push((name.clone(), fault));
-        if is_block || is_time {
+        let field = name.as_str();
+        let is_older_block = OLDER_FORK_BLOCKS.contains(&field);
+        let is_older_time = OLDER_FORK_TIMES.contains(&field);
+        let mut add_fault = |fault| faults.push((name.clone(), fault));
+
+        if is_older_block || is_older_time {
+            // Documents made for earlier releases are exempt: see the module documentation.
             if !has_log_limit {
                 continue;
             }
-            let limit = if is_time { genesis_time } else { 0 };
+            let limit = if is_older_time { genesis_time } else { 0 };
             match value.as_u64() {
-                None => add(ForkFault::NotANumber),
-                Some(found) if found > limit => add(ForkFault::AfterGenesis { found, limit }),
-                Some(found) if known == "pragueTime" => prague = Some(found),
+                None => add_fault(ForkFault::NotANumber),
+                Some(found) if found > limit => add_fault(ForkFault::AfterGenesis { found, limit }),
+                Some(found) if field == "pragueTime" => prague_time = Some(found),
                 Some(_) => {}
             }
-        } else if known == OSAKA_TIME {
+        } else if field == OSAKA_TIME {
             match value.as_u64() {
-                None => add(ForkFault::NotANumber),
-                Some(_) if !has_log_limit => add(ForkFault::NeedsLogLimit),
-                found => osaka = found,
+                None => add_fault(ForkFault::NotANumber),
+                Some(_) if !has_log_limit => add_fault(ForkFault::NeedsLogLimit),
+                found => osaka_time = found,
             }
-        } else if is_unknown_fork(known, value) {
-            add(ForkFault::Unknown);
+        } else if is_unknown_fork(field, value) {
+            add_fault(ForkFault::Unknown);
         }
     }
-    if let (Some(found), Some(limit)) = (osaka, prague)
+
+    if let (Some(found), Some(limit)) = (osaka_time, prague_time)
         && found < limit
     {
         let fault = ForkFault::Order {
@@ -185,5 +191,5 @@ pub(crate) fn read_schedule(
         };
         faults.push((OSAKA_TIME.to_owned(), fault));
     }
-    (osaka, faults)
+    (osaka_time, faults)
 }

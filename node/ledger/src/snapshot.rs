@@ -1,15 +1,19 @@
-//! Copying the state at a block from nodes that are not trusted.
+//! State sync: copies the state at a block from untrusted peers.
 //!
-//! A joiner knows a state root from a certified header. It asks for *parts* of the state, each the part of one trie
-//! below a prefix: the root's first. The answer is all leaves there, or, where they are too many, the branch node from
-//! which the tries below can be asked for. Either way it hashes to what the node above says, so a wrong answer is found at
-//! once and costs the peer that gave it, and any peer with the same state can give any part.
+//! A joining node knows a state root from a certified header. It requests the state in *parts*,
+//! starting at the root. A part is the subtrie of one trie below a key prefix. The answer holds all
+//! leaves of the subtrie or, if they are too many, its top branch node, whose children are
+//! requested next. Either way the answer must hash to the reference in its parent node. So a wrong
+//! answer is detected at once and blamed on the peer that gave it, and any peer with the same state
+//! can serve any part.
 //!
-//! [`read_part`] answers on the side of the server; [`Download`] is the joiner: pure, and small enough to be stored
-//! between two parts, so that it resumes after a crash. The hashing is in [`PartCheck`], which runs on any thread.
+//! [`read_part`] is the server side, and [`Download`] is the client side. A download is pure, and
+//! small enough to be stored between two parts, so that it resumes after a crash. The hashing is in
+//! [`PartCheck`], which runs on any thread.
 //!
-//! What is copied is the flat state and the branches of the tries ([`crate::state::Branch`]); of these only the upper ones
-//! are put together at the end ([`Download::finish`]), because a branch node does not say how many leaves it has.
+//! The copy consists of the flat state and the branches of the tries ([`crate::state::Branch`]).
+//! Only the upper branches are assembled at the end ([`Download::finish`]), because a branch node
+//! does not say how many leaves it has.
 
 mod download;
 mod serve;
@@ -28,20 +32,23 @@ pub use verify::{PartCheck, PartError, VerifiedPart};
 pub struct PartLimits {
     /// A prefix with more leaves is answered by its branch node.
     pub leaves: u64,
-    /// Bytes of storage that are sent along with accounts; the rest is asked for by itself.
+    /// The bytes of storage that are sent along with accounts. Further storage is requested
+    /// separately.
     pub storage_bytes: usize,
-    /// Codes are sent until a part has so many bytes, and one at least; the rest is asked for again.
+    /// The limit on the bytes of code in a part. At least one code is sent, and those that do not
+    /// fit are requested again.
     pub code_bytes: usize,
 }
 
 impl PartLimits {
-    /// Most leaves of a part. An account takes 33 to 150 bytes, so that a part has at most 2.5 MB, and half a megabyte as a
-    /// rule: some tens of milliseconds of a validator's disk, and few enough round trips for 10 million accounts.
+    /// The maximum number of leaves in a part. An account takes 33 to 150 bytes, so a part has at
+    /// most 2.5 MB, and typically half a megabyte. That costs a validator some tens of milliseconds
+    /// of disk time, and needs few enough round trips for 10 million accounts.
     pub const MAX_LEAVES: u64 = 16 << 10;
-    /// Most bytes of storage sent along with accounts.
+    /// The maximum bytes of storage sent along with accounts.
     pub const MAX_STORAGE_BYTES: usize = 1 << 20;
-    /// Bytes after which no further code is sent: as many codes as one request may name, where deployed ones have at most
-    /// 24 KiB (EIP-170). Those of a genesis may be larger.
+    /// The maximum bytes of code in a part. It fits a full request of deployed codes, which have at
+    /// most 24 KiB each (EIP-170). Code from a genesis may be larger.
     pub const MAX_CODE_BYTES: usize = MAX_CODES * (24 << 10);
 }
 
@@ -55,10 +62,10 @@ impl Default for PartLimits {
     }
 }
 
-/// Most codes in one request: 1.5 MB at 24 KiB each (EIP-170).
+/// The maximum number of codes in one request: 1.5 MB at 24 KiB each (EIP-170).
 pub const MAX_CODES: usize = 64;
 
-/// A request of a joiner.
+/// A joining node's request for a part of the state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum PartRequest {
     /// The accounts whose keys begin with these nibbles.
@@ -74,21 +81,21 @@ pub enum PartRequest {
     Code(Vec<Key>),
 }
 
-/// The answer.
+/// The answer to a [`PartRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Part {
     /// All accounts below the prefix, ascending by key.
     Accounts(Vec<AccountPart>),
     /// All slots below the prefix, ascending by key.
     Slots(Vec<SlotPart>),
-    /// There are too many: the first branch node at or below the prefix.
+    /// The first branch node at or below the prefix, sent if there are too many leaves.
     Branch {
-        /// Its place.
+        /// The path from the root of the trie to the branch node.
         path: Prefix,
         /// The nodes below it by nibble, ascending: hashes, or nodes shorter than a hash.
         children: Vec<(u8, Vec<u8>)>,
     },
-    /// The first of the codes that were asked for, one at least, in the order of their hashes in the request.
+    /// The first one or more of the requested codes, in the order of the request.
     Code(Vec<Vec<u8>>),
 }
 
@@ -105,7 +112,7 @@ pub struct AccountPart {
     pub key: Key,
     /// Its encoding ([`crate::Account::encode`]).
     pub account: Vec<u8>,
-    /// All of its slots; `None` where they have to be asked for.
+    /// All of its slots, or `None` if they must be requested separately.
     pub slots: Option<Vec<SlotPart>>,
 }
 
@@ -120,10 +127,11 @@ impl Prefix {
         Self(nibbles.to_vec())
     }
 
-    /// The nibbles, if they are some, and fewer than a key has.
+    /// Returns the nibbles, or `None` if a byte is not a nibble or the prefix is not shorter than a
+    /// key.
     fn nibbles(&self) -> Option<Nibbles> {
-        let good = self.0.len() < 64 && self.0.iter().all(|nibble| *nibble < 16);
-        good.then(|| Nibbles::from_nibbles(&self.0))
+        let is_valid = self.0.len() < 64 && self.0.iter().all(|nibble| *nibble < 16);
+        is_valid.then(|| Nibbles::from_nibbles(&self.0))
     }
 }
 

@@ -21,10 +21,10 @@ use crate::{
     standard_contracts::{self, Selection, StandardContract},
 };
 
-/// How far block 0 may lie in the future, seconds: clocks of machines differ a little.
+/// How many seconds block 0 may lie in the future, since the clocks of machines differ a little.
 const MAX_CLOCK_SKEW_S: u64 = 60;
 
-/// Why nodes would refuse what a template gives.
+/// Why nodes would refuse a genesis formed from a template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     /// The chain id or the `axolotl` object is missing or wrong.
@@ -38,25 +38,25 @@ pub enum TemplateError {
         "the genesis is inside the field `genesis`; write a template from it with `axolotl genesis import`"
     )]
     Wrapped,
-    /// No new chain may be formed from it.
+    /// The template has findings that forbid forming a new chain from it.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Refused(Vec<Finding>),
 }
 
-/// What follows from the accounts of a template that are too many for memory.
+/// A summary of a template's accounts, which were streamed because they are too many for memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamedAlloc {
-    /// The canonical text up to their end.
+    /// The hashed canonical text of the document, up to the end of the accounts.
     pub text: HashedPrefix,
-    /// Root of their state.
+    /// The state root of the accounts.
     pub state_root: B256,
-    /// Whether the permissions contract is among them.
+    /// Whether the accounts include the permissions contract.
     pub has_roles: bool,
     /// The standard contracts whose addresses have code.
     pub standard_contracts: Vec<StandardContract>,
 }
 
-/// A template file: what a new chain is formed from, and what became of each field.
+/// A parsed template file, from which a new chain is formed, with the findings about its fields.
 #[derive(Clone, Debug)]
 pub struct TemplateFile {
     /// The template with geth's spelling of names, and without the fields that have no effect.
@@ -66,23 +66,26 @@ pub struct TemplateFile {
     /// The parameters of a new chain. Unlike those of `spec`, they have the oldest release that is
     /// filled in when the chain forms.
     pub params: ChainParams,
-    /// The standard contracts that it has; all if its accounts are in memory, where they can be added.
+    /// The standard contracts that the chain can have. These are all of them if the accounts are in
+    /// memory, where contracts can be added, and otherwise those that the file has.
     pub possible_contracts: Vec<StandardContract>,
-    /// The file as releases up to c010081 put it into a genesis.
+    /// The template without corrections, as releases up to c010081 put it into a genesis.
     verbatim: GenesisTemplate,
     findings: Vec<Finding>,
 }
 
 impl TemplateFile {
-    /// Reads a template at this time, seconds since 1970.
+    /// Reads a template. `now` is the current Unix time in seconds.
     ///
     /// # Errors
-    /// When nodes would refuse a genesis formed from it. [`Self::for_new_chain`] has the stricter rules.
+    /// When nodes would refuse a genesis formed from it. [`Self::for_new_chain`] has the stricter
+    /// rules.
     pub fn read(text: &str, now: u64) -> Result<Self, TemplateError> {
         Self::read_with(text, None, now)
     }
 
-    /// As [`Self::read`], for the other fields of a template whose accounts were read before.
+    /// Works like [`Self::read`] on the remaining fields of a template whose accounts were already
+    /// streamed.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -106,6 +109,7 @@ impl TemplateFile {
             })
         };
         let verbatim = parse(text)?;
+
         let not_json = |error: serde_json::Error| DocumentError::NotJson {
             detail: error.to_string(),
         };
@@ -113,19 +117,23 @@ impl TemplateFile {
         if document["genesis"].is_object() && document.get("alloc").is_none() {
             return Err(TemplateError::Wrapped);
         }
+
         let repeated = json::repeated_key(text).map_err(not_json)?;
         let mut findings = Vec::from_iter(repeated.map(|field| Issue::Repeated.at(field)));
         findings.extend(review::review(&mut document));
-        if alloc.is_some_and(|alloc| alloc.has_roles) && document["axolotl"]["permissions"] != true
-        {
+
+        let has_streamed_roles = alloc.is_some_and(|alloc| alloc.has_roles);
+        if has_streamed_roles && document["axolotl"]["permissions"] != true {
             findings.push(Issue::RolesOff.at("axolotl.permissions"));
         }
+
         let template = parse(&document.to_string())?;
         let spec = check_template(&template, alloc, now)?;
         let time = spec.genesis_block.header.timestamp;
         if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
             findings.push(Issue::Future { time, now }.at("timestamp"));
         }
+
         let params = ChainParams {
             oldest_release: template.oldest_release_of_new_chain(),
             ..spec.genesis_params()
@@ -133,6 +141,7 @@ impl TemplateFile {
         if let Err(slow) = check_execution_time(&params, &spec.genesis.axolotl().timing) {
             findings.push(Issue::Slow(slow).at("gasLimit"));
         }
+
         Ok(Self {
             template,
             spec,
@@ -150,37 +159,41 @@ impl TemplateFile {
     /// # Errors
     /// When the chain would be less protected than the file says, or could not run.
     pub fn for_new_chain(&self) -> Result<Vec<Finding>, TemplateError> {
-        let all = self.findings.iter().cloned();
-        let (refusals, warnings): (Vec<_>, _) = all.partition(Finding::is_refusal);
-        match refusals.is_empty() {
-            true => Ok(warnings),
-            false => Err(TemplateError::Refused(refusals)),
+        let (refusals, warnings): (Vec<_>, _) =
+            self.findings.iter().cloned().partition(Finding::is_refusal);
+        if refusals.is_empty() {
+            Ok(warnings)
+        } else {
+            Err(TemplateError::Refused(refusals))
         }
     }
 
-    /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one, with
-    /// the standard contracts or without.
+    /// Returns the differences between this template and a chain's genesis. There are none if this
+    /// release or an earlier one could have formed the genesis from this file, with or without the
+    /// standard contracts.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<GenesisDifference> {
-        let with = |selection| {
+        let with_contracts = |selection| {
             let mut extended = self.template.clone();
             if let Some(alloc) = extended.alloc_mut() {
                 standard_contracts::add_to(alloc, selection);
             }
             extended
         };
-        let gave = |template: &GenesisTemplate| template.differences(chain).is_empty();
-        match gave(&self.verbatim)
-            || gave(&with(Selection::All))
-            || gave(&with(Selection::Multicall3))
-        {
-            true => Vec::new(),
-            false => self.template.differences(chain),
+        let matches_chain = |template: &GenesisTemplate| template.differences(chain).is_empty();
+
+        let is_formed_from_this_file = matches_chain(&self.verbatim)
+            || matches_chain(&with_contracts(Selection::All))
+            || matches_chain(&with_contracts(Selection::Multicall3));
+        if is_formed_from_this_file {
+            Vec::new()
+        } else {
+            self.template.differences(chain)
         }
     }
 }
 
-/// Returns the parameters of a chain formed from a template at this time, seconds since 1970. Its validators are
-/// stand-ins: no rule about accounts or limits depends on who validates.
+/// Returns the parameters of a chain formed from a template at `timestamp`, in Unix seconds. Its
+/// validators are placeholders, because no rule about accounts or limits depends on who validates.
 fn check_template(
     template: &GenesisTemplate,
     alloc: Option<&StreamedAlloc>,
@@ -196,6 +209,7 @@ fn check_template(
         volume_id: VolumeId(u128::from(number - 1).to_be_bytes()),
     };
     let validators: Vec<Member> = keys.into_iter().zip(1..).map(stand_in).collect();
+
     let document = template.build_genesis(&validators, &PublicKey([0; 32]), timestamp)?;
     Ok(match alloc {
         Some(alloc) => ChainSpec::with_state_root(document, alloc.state_root)?,

@@ -2,7 +2,7 @@
 //!
 //! Recovering a sender costs more than executing a transfer. A [`Transaction`] is therefore only
 //! made by [`Transaction::decode`], which recovers it, and is then shared as a [`Tx`] between
-//! mempool, proposal and execution.
+//! txpool, proposal and execution.
 
 use std::sync::Arc;
 
@@ -159,7 +159,7 @@ pub enum TransactionError {
         /// The account's next nonce.
         state: u64,
     },
-    /// Transactions before it are missing.
+    /// The nonce leaves a gap: earlier transactions of the sender are missing.
     #[error("nonce too high: address {sender}, tx: {tx} state: {state}")]
     NonceTooHigh {
         /// Sender.
@@ -229,7 +229,7 @@ pub enum TransactionError {
 }
 
 impl TransactionError {
-    /// Stable name, for clients and tools.
+    /// Returns a stable name of the error, for clients and tools.
     pub fn code(&self) -> &'static str {
         self.into()
     }
@@ -240,8 +240,8 @@ impl TransactionError {
         }
     }
 
-    /// Returns whether this error shows that no later block can hold the transaction, whatever the state
-    /// becomes. A pool can drop such a transaction.
+    /// Returns whether this error shows that no later block can hold the transaction, whatever the
+    /// state becomes. A pool can drop such a transaction.
     pub fn is_final(&self) -> bool {
         match self {
             Self::Oversized { .. }
@@ -274,7 +274,7 @@ impl TransactionError {
     }
 }
 
-/// What a transaction pays at most, wei per gas.
+/// The most that a transaction pays, in wei per gas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeeCaps {
     /// Base fee and tip together.
@@ -284,8 +284,8 @@ pub struct FeeCaps {
 }
 
 impl FeeCaps {
-    /// Reads the fees and nonce of an encoded transaction, without the signature check that is most of the work of
-    /// [`Transaction::decode`]. `None` when the bytes are no transaction.
+    /// Reads the fees and nonce of an encoded transaction, without the signature check that is most
+    /// of the work of [`Transaction::decode`]. `None` when the bytes are no transaction.
     pub fn read_with_nonce(raw: &[u8]) -> Option<(Self, u64)> {
         let envelope = TxEnvelope::decode_2718_exact(raw).ok()?;
         let fee_cap = envelope.max_fee_per_gas();
@@ -313,17 +313,20 @@ impl PartialEq for Transaction {
 impl Eq for Transaction {}
 
 impl Transaction {
-    /// Decodes a transaction of type 0, 1, 2 or 4 for this chain or, if it is of type 0, for any; and recovers its
-    /// sender.
+    /// Decodes a transaction of type 0, 1, 2 or 4, and recovers its sender. The transaction must be
+    /// signed for this chain, unless it is of type 0 and has no chain id.
     ///
     /// # Errors
-    /// When it is too long for any chain, no transaction, of an unsupported type, not for this chain, not
-    /// encoded in the one canonical way, or its signature is not valid. What depends on the
-    /// chain's rules is for [`Transaction::check_static`], what depends on the state for
-    /// execution.
+    /// When the bytes are too long for any chain, not a transaction, of an unsupported type, for
+    /// another chain or not canonically encoded, or when the signature is invalid.
+    /// [`Transaction::check_static`] checks what depends on the chain's rules, and execution checks
+    /// what depends on the state.
     pub fn decode(raw: &[u8], chain_id: ChainId) -> Result<Self, TransactionError> {
         Self::check_size(raw, MAX_MAX_TRANSACTION_BYTES)?;
         let envelope = TxEnvelope::decode_2718_exact(raw).map_err(TransactionError::malformed)?;
+
+        // Re-encode to make sure that the bytes, which give the hash, are the one canonical
+        // encoding.
         let mut buffer = Vec::with_capacity(raw.len());
         envelope.encode_2718(&mut buffer);
         if buffer != raw {
@@ -331,12 +334,14 @@ impl Transaction {
                 "rlp: the encoding is not canonical",
             ));
         }
+
         if let Some(have) = envelope.chain_id()
             && have != chain_id.0
         {
             let want = chain_id.0;
             return Err(TransactionError::WrongChain { have, want });
         }
+
         let sender = envelope
             .recover_with_buf(&mut buffer)
             .map_err(|_| TransactionError::InvalidSender)?;
@@ -348,13 +353,16 @@ impl Transaction {
     /// # Errors
     /// When the type is not supported, or it has more than `limit` bytes.
     pub fn check_size(raw: &[u8], limit: u64) -> Result<(), TransactionError> {
-        // The type first: a blob transaction in its network form is longer than any other.
+        // Check the type first. A blob transaction in its network form is longer than any other,
+        // and would otherwise be reported as oversized.
         check_type(raw)?;
-        let (size, limit) = (raw.len(), bytes(limit));
-        match size > limit {
-            true => Err(TransactionError::Oversized { size, limit }),
-            false => Ok(()),
+
+        let size = raw.len();
+        let limit = bytes(limit);
+        if size > limit {
+            return Err(TransactionError::Oversized { size, limit });
         }
+        Ok(())
     }
 
     /// Creates a transaction from its decoded parts; recovers the authorities of EIP-7702.
@@ -374,7 +382,7 @@ impl Transaction {
         }
     }
 
-    /// Keccak-256 of the encoding.
+    /// Returns the Keccak-256 hash of the encoding.
     pub fn hash(&self) -> B256 {
         self.hash
     }
@@ -409,17 +417,17 @@ impl Transaction {
         self.envelope.value()
     }
 
-    /// The decoded transaction with its signature.
+    /// Returns the decoded transaction with its signature.
     pub fn envelope(&self) -> &TxEnvelope {
         &self.envelope
     }
 
-    /// The EIP-2718 type.
+    /// Returns the EIP-2718 type.
     pub fn tx_type(&self) -> TxType {
         self.envelope.tx_type()
     }
 
-    /// The EIP-2718 encoding.
+    /// Returns the EIP-2718 encoding.
     pub fn raw(&self) -> &Bytes {
         &self.raw
     }
@@ -429,8 +437,8 @@ impl Transaction {
         self.raw[..].length()
     }
 
-    /// The authorizations of a set-code transaction (EIP-7702), each with the account that signed
-    /// it or the mark that its signature is not valid.
+    /// Returns the authorizations of a set-code transaction (EIP-7702). Each has the account that
+    /// signed it, or is marked as having an invalid signature.
     pub fn authorizations(&self) -> &[RecoveredAuthorization] {
         &self.authorizations
     }
@@ -458,8 +466,8 @@ impl Transaction {
     /// Returns the tip that the builder gets at this base fee, wei per gas; `None` when the fee cap
     /// is below the base fee.
     pub fn effective_tip(&self, base_fee: u64) -> Option<u128> {
-        let above = self.max_fee_per_gas().checked_sub(base_fee.into())?;
-        Some(above.min(self.max_priority_fee_per_gas()))
+        let above_base_fee = self.max_fee_per_gas().checked_sub(base_fee.into())?;
+        Some(above_base_fee.min(self.max_priority_fee_per_gas()))
     }
 
     /// Returns the price that the sender pays at this base fee, wei per gas.
@@ -469,7 +477,7 @@ impl Transaction {
 
     /// Returns the maximal cost for the sender, wei: gas limit times fee cap, plus value.
     pub fn max_cost(&self) -> U256 {
-        // 64 bits times 128 bits fit.
+        // The product of a 64-bit and a 128-bit number cannot overflow 256 bits.
         let gas = U256::from(self.gas_limit()) * U256::from(self.max_fee_per_gas());
         gas.saturating_add(self.value())
     }
@@ -488,18 +496,25 @@ impl Transaction {
         if !spec.allows_unprotected && !self.is_protected() {
             return Err(TransactionError::NotReplayProtected);
         }
-        let (sender, have) = (self.sender, self.gas_limit());
-        let (size, limit) = (self.encoded_len(), max_transactions_bytes(params));
+
+        // The transaction must fit into an otherwise empty block.
+        let size = self.encoded_len();
+        let limit = max_transactions_bytes(params);
         if size > limit {
             return Err(TransactionError::Oversized { size, limit });
         }
-        if let Some(cap) = rules.transaction_gas_cap().filter(|cap| have > *cap) {
-            return Err(TransactionError::GasLimitTooHigh { cap, tx: have });
+
+        let gas_limit = self.gas_limit();
+        if let Some(cap) = rules.transaction_gas_cap().filter(|cap| gas_limit > *cap) {
+            return Err(TransactionError::GasLimitTooHigh { cap, tx: gas_limit });
         }
-        if have > params.gas_limit {
+        if gas_limit > params.gas_limit {
             return Err(TransactionError::ExceedsBlockGasLimit);
         }
-        let (tip, fee_cap) = (self.max_priority_fee_per_gas(), self.max_fee_per_gas());
+
+        let sender = self.sender;
+        let tip = self.max_priority_fee_per_gas();
+        let fee_cap = self.max_fee_per_gas();
         if tip > fee_cap {
             return Err(TransactionError::TipAboveFeeCap {
                 sender,
@@ -507,37 +522,47 @@ impl Transaction {
                 fee_cap,
             });
         }
-        let gas = U256::from(have) * U256::from(fee_cap);
-        if gas.checked_add(self.value()).is_none() {
+        let max_gas_cost = U256::from(gas_limit) * U256::from(fee_cap);
+        if max_gas_cost.checked_add(self.value()).is_none() {
             return Err(TransactionError::CostOverflow { sender });
         }
+
         if self.nonce() == u64::MAX {
             return Err(TransactionError::NonceMax {
                 sender,
                 nonce: u64::MAX,
             });
         }
-        let (size, limit) = (self.envelope.input().len(), max_initcode_bytes(params));
+
+        let size = self.envelope.input().len();
+        let limit = max_initcode_bytes(params);
         if self.envelope.is_create() && size > limit {
             return Err(TransactionError::InitCodeTooLarge { size, limit });
         }
         if self.tx_type() == TxType::Eip7702 && self.authorizations.is_empty() {
             return Err(TransactionError::EmptyAuthorizationList { sender });
         }
-        let (want, floor) = intrinsic_gas(self, rules);
-        if have < want {
-            return Err(TransactionError::IntrinsicGas { have, want });
+
+        let (intrinsic, data_floor) = intrinsic_gas(self, rules);
+        if gas_limit < intrinsic {
+            return Err(TransactionError::IntrinsicGas {
+                have: gas_limit,
+                want: intrinsic,
+            });
         }
-        if have < floor {
-            return Err(TransactionError::FloorDataGas { have, want: floor });
+        if gas_limit < data_floor {
+            return Err(TransactionError::FloorDataGas {
+                have: gas_limit,
+                want: data_floor,
+            });
         }
         Ok(())
     }
 }
 
 impl Transaction {
-    /// Reads a transaction back whose sender was recovered before and stored beside it by this
-    /// node. Not for bytes from any other source: the signature is not checked.
+    /// Decodes a transaction that this node stored together with its recovered sender. Never use
+    /// this for bytes from another source, because the signature is not checked.
     ///
     /// # Errors
     /// When the bytes are not a transaction.
@@ -556,8 +581,8 @@ fn check_type(raw: &[u8]) -> Result<(), TransactionError> {
     }
 }
 
-/// Recovers the signer of an authorization. One without a valid signature is skipped in execution
-/// (EIP-7702), so it makes the transaction no less valid.
+/// Recovers the signer of an authorization. An authorization with an invalid signature is skipped
+/// in execution (EIP-7702), and does not invalidate the transaction.
 fn recover_authority(signed: &SignedAuthorization) -> RecoveredAuthorization {
     let authority = signed
         .signature()

@@ -286,7 +286,7 @@ fn a_builder_names_its_successor_where_the_genesis_allows_it() {
 }
 
 #[test]
-fn timestamps_may_stand_but_not_fall() {
+fn timestamps_may_repeat_but_not_decrease() {
     let chain = TestChain::new(&[]);
     let earlier = BlockAttributes {
         timestamp: GENESIS_TIME - 1,
@@ -316,7 +316,7 @@ fn an_invalid_transaction_makes_a_block_invalid() {
 }
 
 #[test]
-fn who_does_not_fit_is_skipped_with_all_that_follows() {
+fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
     let mut chain = TestChain::new(&[]);
     let rich = chain.tx(0, HERE, 1, Bytes::new(), 21_000);
     let gap = decode(&sign_1559(&user(1), transfer(5, HERE)));

@@ -274,7 +274,7 @@ fn estimates_are_enough_and_not_much_more() {
 }
 
 #[test]
-fn estimates_of_what_cannot_succeed() {
+fn estimating_a_failing_call_reports_the_failure() {
     let chain = chain();
     match estimate(&chain, &request(REVERTER, Bytes::new())).unwrap() {
         Err(CallOutcome::Revert { output, .. }) => assert_eq!(output.len(), 100),

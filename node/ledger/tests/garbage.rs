@@ -79,7 +79,7 @@ fn receipts() -> impl Strategy<Value = Receipt> {
 }
 
 #[test]
-fn blocks_read_what_they_write() {
+fn block_encoding_round_trips() {
     let (bytes, block) = sample();
     let decoded = decode_block(bytes).unwrap();
     assert_eq!(decoded, *block);
@@ -115,14 +115,14 @@ fn an_ethereum_receipt() {
 
 proptest! {
     #[test]
-    fn receipts_read_what_they_write(receipt in receipts()) {
+    fn receipt_encoding_round_trips(receipt in receipts()) {
         let bytes = receipt.encode();
         prop_assert_eq!(Receipt::decode(&bytes).unwrap(), receipt);
         prop_assert!(Receipt::decode(&bytes[..bytes.len() - 1]).is_err());
     }
 
     #[test]
-    fn accounts_read_what_they_write(
+    fn account_encoding_round_trips(
         nonce: u64,
         balance in any::<[u64; 4]>(),
         root in prop::option::of(any::<[u8; 32]>()),
@@ -160,7 +160,7 @@ proptest! {
     }
 
     #[test]
-    fn spoilt_blocks_are_harmless(
+    fn corrupt_blocks_are_harmless(
         spoilt in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in any::<prop::sample::Index>(),
         do_cut: bool,

@@ -372,7 +372,7 @@ fn limits_that_permit_a_block_that_cannot_be_stored_are_refused() {
 }
 
 #[test]
-fn what_must_be_there() {
+fn missing_fields_and_out_of_range_values_are_refused() {
     for field in ["gasLimit", "alloc"] {
         let mut document = dev_genesis(&axolotl(), GENESIS_TIME);
         document.as_object_mut().unwrap().remove(field);

@@ -55,7 +55,7 @@ fn three(chain: &mut TestChain, to: Address, input: Bytes) -> [Tx; 3] {
 }
 
 #[test]
-fn what_is_interrupted_leaves_nothing_behind() {
+fn an_interrupted_transaction_has_no_effects() {
     let mut chain = chain();
     let [first, endless, last] = three(&mut chain, LOOP, Bytes::new());
     let without = chain.build(&mut Queue::new(vec![first.clone(), last.clone()]));
@@ -78,7 +78,7 @@ fn what_is_interrupted_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_check_that_is_interrupted_says_nothing_of_the_block() {
+fn an_interrupted_check_gives_no_verdict_on_the_block() {
     let mut chain = chain();
     let txs = three(&mut chain, LOOP, Bytes::new());
     let built = chain.build(&mut Queue::new(txs.to_vec()));
@@ -161,7 +161,7 @@ fn an_estimate_that_runs_out_of_time_gives_the_least_limit_that_succeeded() {
 }
 
 #[test]
-fn a_call_ends_with_its_time() {
+fn a_call_is_interrupted_at_its_time_limit() {
     let chain = chain();
     let request = CallRequest {
         to: Some(LOOP),

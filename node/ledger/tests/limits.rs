@@ -103,7 +103,7 @@ fn a_block_holds_logs_up_to_the_limit_and_no_byte_more() {
 }
 
 #[test]
-fn what_logs_more_than_any_block_may_hold_is_discarded() {
+fn a_transaction_whose_logs_fit_no_block_is_discarded() {
     // Under the rules of Osaka nobody can: 16,777,216 gas pay for less than 2 MiB of logs.
     let osaka = chain(Some(LIMIT), true);
     let mut queue = Queue::new(vec![logs(0, 31, DATA, 16_777_216)]);
@@ -135,7 +135,7 @@ fn what_logs_more_than_any_block_may_hold_is_discarded() {
 }
 
 #[test]
-fn chains_of_earlier_releases_have_no_such_limit() {
+fn chains_of_earlier_releases_have_no_log_limit() {
     let mut chain = chain(None, false);
     assert_eq!(chain.spec.max_log_bytes, None);
     let built = chain.add(vec![logs(0, 80, 64 << 10, 60_000_000)]);
@@ -143,7 +143,7 @@ fn chains_of_earlier_releases_have_no_such_limit() {
 }
 
 #[test]
-fn what_is_longer_than_a_block_may_be_is_refused_before_it_waits_for_one() {
+fn a_transaction_too_long_for_any_block_is_refused_up_front() {
     let mut document = genesis(&[]);
     document["axolotl"]["maxBlockBytes"] = (64 << 10).into();
     let small = TestChain::of(document);
@@ -180,7 +180,7 @@ fn what_is_longer_than_a_block_may_be_is_refused_before_it_waits_for_one() {
 }
 
 #[test]
-fn receipts_take_no_more_than_the_limits_reckon_with() {
+fn receipts_are_no_larger_than_the_limits_assume() {
     let largest = Receipt {
         tx_type: TxType::Eip7702,
         success: true,

@@ -55,7 +55,7 @@ fn a_block_carries_a_record_that_succeeds_its_epoch() {
 }
 
 #[test]
-fn a_record_that_means_nothing_here_is_refused() {
+fn an_invalid_or_inapplicable_record_is_refused() {
     let chain = TestChain::new(&[]);
     let spec = &chain.spec;
     let change = |f: &dyn Fn(&mut EpochRecord)| {

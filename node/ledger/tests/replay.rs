@@ -99,7 +99,7 @@ fn a_replay_changes_what_the_block_changed() {
 }
 
 #[test]
-fn a_contract_that_inherits_from_itself_is_named() {
+fn a_selfdestruct_to_itself_appears_in_the_trace() {
     let contract = Address::repeat_byte(0x74);
     let code = json!({ "balance": "2", "code": "0x30ff" }); // ADDRESS SELFDESTRUCT
     let mut chain = TestChain::new(&[(contract, code)]);
@@ -127,7 +127,7 @@ fn a_contract_that_inherits_from_itself_is_named() {
 }
 
 #[test]
-fn a_trace_ends_where_its_memory_ends() {
+fn a_trace_stops_at_its_memory_limit() {
     let mut chain = chain();
     let (block, before) = varied(&mut chain);
     let place = (&block.block.header, block.hash);
@@ -285,7 +285,7 @@ fn simulated_blocks_see_those_before_them() {
 }
 
 #[test]
-fn pages_are_parts_of_the_whole() {
+fn pages_of_accounts_and_slots_add_up_to_the_state() {
     let mut chain = chain();
     for _ in 0..2 {
         let slots = (1..=40).map(|slot| {

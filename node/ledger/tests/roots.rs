@@ -90,7 +90,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn random_differences(history in prop::collection::vec(changes(), 1..8)) {
+    fn random_diffs_give_correct_roots_and_proofs(history in prop::collection::vec(changes(), 1..8)) {
         let mut state = MemoryState::default();
         for changes in history {
             let diff = diff_of(&state, &changes);
@@ -111,7 +111,7 @@ fn agreeing(shared: usize, numbers: std::ops::Range<u64>, value: u64) -> BTreeMa
 }
 
 #[test]
-fn a_growing_contract_and_a_shrinking_one() {
+fn roots_stay_correct_as_storage_grows_and_shrinks() {
     let mut state = MemoryState::default();
     let mut set = |slots| {
         let mut diff = StateDiff::default();
@@ -376,7 +376,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn random_transactions(blocks in prop::collection::vec(acts(), 1..6)) {
+    fn random_transactions_give_the_root_computed_from_scratch(blocks in prop::collection::vec(acts(), 1..6)) {
         let code = |code: Vec<u8>| json!({ "balance": "9", "code": format!("0x{}", hex::encode(code)) });
         let mut accounts = Vec::new();
         for i in 0..3 {
@@ -396,7 +396,7 @@ proptest! {
 }
 
 #[test]
-fn a_contract_that_dies_at_birth_leaves_nothing() {
+fn a_contract_that_selfdestructs_in_its_creation_leaves_no_state() {
     let mut chain = TestChain::new(&[]);
     // Stores 1 under 1 and then destroys itself, all in its creation.
     let born_dead = Bytes::from_static(&[0x60, 1, 0x60, 1, 0x55, 0x33, 0xff]);
@@ -410,7 +410,7 @@ fn a_contract_that_dies_at_birth_leaves_nothing() {
 }
 
 #[test]
-fn a_contract_may_be_born_again_where_another_died() {
+fn a_contract_can_be_created_at_the_address_of_a_destroyed_one() {
     // CALLDATACOPY of the whole input, CREATE2 of it with the value that came along and salt 0.
     let factory = Address::repeat_byte(0x55);
     let code = json!({ "balance": "0", "code": "0x365f5f375f365f34f5" });
@@ -457,7 +457,7 @@ fn a_contract_of_an_earlier_transaction_outlives_its_selfdestruct() {
 }
 
 #[test]
-fn an_empty_account_of_the_genesis_goes_when_it_is_touched() {
+fn an_empty_genesis_account_is_removed_when_touched() {
     let empty = Address::repeat_byte(0xee);
     let mut chain = TestChain::new(&[(empty, json!({ "balance": "0" }))]);
     let key = account_key(&empty);

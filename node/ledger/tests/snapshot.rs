@@ -104,7 +104,7 @@ const SMALL: PartLimits = PartLimits {
 };
 
 #[test]
-fn a_copy_is_the_same() {
+fn a_copied_state_equals_its_source() {
     let contracts = [
         (0, 0),
         (1, 0),
@@ -144,7 +144,7 @@ fn an_empty_slot_of_a_branch_is_no_child() {
 }
 
 #[test]
-fn codes_that_are_too_much_for_one_answer_come_in_several() {
+fn code_too_large_for_one_response_is_split() {
     // 8 different codes of 3 bytes each.
     let (state, root) = state(3, &[(0, 0); 12]);
     for (code_bytes, expected) in [(0, 8), (3, 8), (8, 4), (24, 1)] {
@@ -172,7 +172,7 @@ fn codes_that_are_too_much_for_one_answer_come_in_several() {
 }
 
 #[test]
-fn an_answer_to_another_question_is_refused() {
+fn a_response_to_another_request_is_refused() {
     let (state, root) = state(300, &[(50, 0)]);
     let mut download = Download::new(root);
     let request = download.next_request().unwrap();
@@ -230,7 +230,7 @@ proptest! {
 
     /// Bytes of some answers are changed, others never come.
     #[test]
-    fn liars_and_crashes_change_nothing(
+    fn lying_peers_and_crashes_do_not_corrupt_the_copy(
         accounts in 0..600u64,
         contracts in prop::collection::vec((0..200u64, 0..3usize), 0..6),
         lies in prop::collection::vec((any::<prop::sample::Index>(), 1..=u8::MAX), 64),

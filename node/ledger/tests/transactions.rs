@@ -43,7 +43,7 @@ fn the_example_of_eip_155() {
 }
 
 #[test]
-fn what_is_no_transaction_here_is_refused_in_geths_words() {
+fn unsupported_transactions_are_refused_with_geths_messages() {
     let signer = user(0);
     let good = sign_1559(&signer, transfer(0, HERE));
     assert!(Transaction::decode(&good, ChainId(CHAIN)).is_ok());
@@ -111,7 +111,7 @@ fn an_encoding_that_is_not_canonical_is_refused() {
 }
 
 #[test]
-fn static_rules_in_geths_words() {
+fn static_checks_fail_with_geths_messages() {
     let chain = TestChain::new(&[]);
     let check = |tx: TxEip1559| {
         let tx = decode(&sign_1559(&user(0), tx));
@@ -248,7 +248,7 @@ fn intrinsic_gas_is_that_of_execution() {
 }
 
 #[test]
-fn fees() {
+fn max_cost_tip_and_gas_price_follow_the_fee_fields() {
     let tx = decode(&sign_1559(
         &user(0),
         TxEip1559 {

@@ -1,7 +1,8 @@
 //! Read-only access to a data directory, for the commands that inspect one.
 //!
-//! Opening a store is crash recovery: it truncates torn tails, rebuilds indexes and replays blocks. An inspection runs that same
-//! code, so it sees what the node would see. Its writes go to a copy-on-write overlay, and are discarded.
+//! Opening a store is crash recovery: it truncates torn tails, rebuilds indexes and replays blocks.
+//! An inspection runs that same code, so it sees what the node would see. Its writes go to a
+//! copy-on-write overlay, and are discarded.
 
 mod overlay;
 #[cfg(test)]
@@ -21,17 +22,17 @@ use self::overlay::Overlay;
 /// Whether writes reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// They do.
+    /// Writes change the files on disk.
     ReadWrite,
     /// No file is created, changed or removed.
     ReadOnly,
 }
 
 impl Access {
-    /// Runs a change of the disk, unless access is read-only.
+    /// Runs an operation that changes the disk, or skips it if access is read-only.
     ///
     /// # Errors
-    /// That of the change.
+    /// When `change` fails.
     pub fn change<T, E>(self, change: impl FnOnce() -> Result<T, E>) -> Result<(), E> {
         match self {
             Self::ReadWrite => change().map(drop),
@@ -42,7 +43,7 @@ impl Access {
     /// Creates a private directory, unless access is read-only.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the directory cannot be created.
     pub fn create_dir(self, dir: &Path) -> Result<(), FileError> {
         self.change(|| create_private_dir(dir))
     }

@@ -1,17 +1,19 @@
 //! The block log: every final block with its proof and its receipts.
 //!
 //! A record holds the block's bytes, the proof that it is final, the receipts, and the
-//! transactions' senders, so that reading a block back recovers no signature; a backfilled block may lack the senders. Beside the log lies an
-//! index from height to position, 8 bytes a block, read with `pread`; it is derived data, synced at
-//! each checkpoint and rebuilt from the log where it is missing.
+//! transactions' senders, so that reading a block needs no signature recovery. A backfilled block
+//! (one fetched after state sync skipped it) may lack the senders.
 //!
-//! At open only what was written after the last checkpoint is verified. A record that turns out to be
-//! damaged is an error with height and position when it is read; the same block, fetched from peers,
-//! is appended again ([`BlockLog::append`]) and replaces the damaged one.
+//! Beside the log lies an index from height to position, 8 bytes per block, read with `pread`. The
+//! index is derived data: it is synced at each checkpoint, and rebuilt from the log if missing.
 //!
-//! Old blocks go in whole segments ([`BlockLog::drop_below`]). The lowest height that is left
-//! stands in files of its own, so that a block that was dropped is never taken for a damaged one.
-//! If they are damaged, the index says which blocks are there.
+//! Opening verifies only what was written after the last checkpoint. Reading a damaged record
+//! returns an error with its height and position. The same block, fetched from peers, is then
+//! appended again ([`BlockLog::append`]) and replaces the damaged record.
+//!
+//! Old blocks are pruned in whole segments ([`BlockLog::drop_below`]). The lowest remaining height
+//! is stored in separate files, so that a pruned block is never mistaken for a damaged one. If
+//! those files are damaged, the index says which blocks are there.
 //!
 //! ```text
 //! version 2 | height 8 | lengths of block, proof, receipts 4 each | the three | senders
@@ -47,7 +49,7 @@ use parking_lot::Mutex;
 pub use self::marks::Marks;
 use axolotl_files::FileError;
 
-use self::{heights::HeightIndex, oldest::Oldest};
+use self::{heights::HeightIndex, oldest::OldestHeight};
 use super::{
     Access,
     record_log::{Item, LogError, LogOptions, LogReader, RecordLog, Stretch},
@@ -57,10 +59,15 @@ const INDEX_FILE: &str = "heights.idx";
 const SEGMENT_BYTES: u64 = 256 << 20;
 const VERSION: u8 = 2;
 const PREFIX_BYTES: usize = BLOCK_RECORD_PREFIX_BYTES;
+/// Stands in place of the length of the receipts in a record that has none.
 const NO_RECEIPTS: u32 = u32::MAX;
-/// Most newer blocks that are written again so that older ones can go: a few that were repaired. More lie before the older
-/// ones where these were fetched later, from the newest down: each call would write nearly the whole log again.
-const MAX_MOVED: usize = 128;
+/// The size of a sender's address.
+const SENDER_BYTES: usize = 20;
+/// The maximum number of newer blocks that pruning copies in order to remove older ones. It allows
+/// for a few repaired blocks. Backfill fetches from the newest block down, and so leaves many more
+/// newer blocks before older ones. Without this limit, each call would then rewrite nearly the
+/// whole log.
+const MAX_MOVED_BLOCKS: usize = 128;
 
 /// Largest record: a genesis whose blocks could need more is refused ([`axolotl_common::limits`]).
 pub use axolotl_common::limits::MAX_BLOCK_RECORD_BYTES;
@@ -105,7 +112,7 @@ pub enum RecordFault {
     /// The record ends before its lengths.
     #[error("the record is too short")]
     Short,
-    /// Another program wrote it.
+    /// The record has a version that this program does not know.
     #[error("the version of the record is unknown")]
     Version,
     /// The compressed part cannot be read, or has another length than it claims.
@@ -163,77 +170,89 @@ impl From<TransactionError> for RecordFault {
 pub struct BlockRecord {
     height: Height,
     payload: Vec<u8>,
-    lengths: [usize; 2],
-    receipts: Option<usize>,
+    block_len: usize,
+    proof_len: usize,
+    /// `None` if the record has no receipts.
+    receipts_len: Option<usize>,
 }
 
 impl BlockRecord {
-    /// Reads a record.
+    /// Splits a stored record into its parts, after decompressing it if necessary.
     ///
     /// # Errors
-    /// When they are none.
+    /// When the bytes are not the record of a block.
     pub fn parse(stored: Vec<u8>) -> Result<Self, RecordFault> {
         let payload = match stored.first() {
             Some(&compression::VERSION) => compression::decompress(&stored)?,
             _ => stored,
         };
-        let header = payload
+        let prefix = payload
             .first_chunk::<PREFIX_BYTES>()
             .ok_or(RecordFault::Short)?;
-        if header[0] != VERSION {
+        if prefix[0] != VERSION {
             return Err(RecordFault::Version);
         }
-        let number = |at: usize| {
-            let bytes = header[at..at + 4].try_into().expect("four bytes");
+
+        let u32_at = |offset: usize| {
+            let bytes = prefix[offset..offset + 4].try_into().expect("four bytes");
             u32::from_le_bytes(bytes)
         };
-        let height = u64::from_le_bytes(header[1..9].try_into().expect("eight bytes"));
-        let (block, proof, receipts) = (number(9), number(13), number(17));
-        let receipts = (receipts != NO_RECEIPTS).then_some(receipts as usize);
-        let lengths = [block as usize, proof as usize];
-        let used = PREFIX_BYTES + lengths[0] + lengths[1] + receipts.unwrap_or(0);
-        if used > payload.len() || !(payload.len() - used).is_multiple_of(20) {
+        let height = u64::from_le_bytes(prefix[1..9].try_into().expect("eight bytes"));
+        let block_len = u32_at(9) as usize;
+        let proof_len = u32_at(13) as usize;
+        let receipts_len = match u32_at(17) {
+            NO_RECEIPTS => None,
+            length => Some(length as usize),
+        };
+
+        // The senders have no length field: they fill the rest of the record.
+        let senders_start = PREFIX_BYTES + block_len + proof_len + receipts_len.unwrap_or(0);
+        if senders_start > payload.len()
+            || !(payload.len() - senders_start).is_multiple_of(SENDER_BYTES)
+        {
             return Err(RecordFault::Lengths);
         }
+
         Ok(Self {
             height: Height(height),
             payload,
-            lengths,
-            receipts,
+            block_len,
+            proof_len,
+            receipts_len,
         })
     }
 
-    /// Height of the block.
+    /// Returns the height of the block.
     pub fn height(&self) -> Height {
         self.height
     }
 
-    /// The block's bytes.
+    /// Returns the block's bytes.
     pub fn block(&self) -> &[u8] {
-        &self.payload[PREFIX_BYTES..PREFIX_BYTES + self.lengths[0]]
+        &self.payload[PREFIX_BYTES..PREFIX_BYTES + self.block_len]
     }
 
-    /// The block's header, without a look at the rest of the block.
+    /// Decodes the block's header, without reading the rest of the block.
     ///
     /// # Errors
     /// When it cannot be decoded.
     pub fn header(&self) -> Result<Header, RecordFault> {
         let undecodable = |error| RecordFault::from(BlockError::from(error));
-        let body = RlpHeader::decode_bytes(&mut self.block(), true);
-        Header::decode(&mut body.map_err(undecodable)?).map_err(undecodable)
+        let mut items = RlpHeader::decode_bytes(&mut self.block(), true).map_err(undecodable)?;
+        Header::decode(&mut items).map_err(undecodable)
     }
 
-    /// The proof that the block is final.
+    /// Decodes the proof that the block is final.
     ///
     /// # Errors
     /// When it cannot be decoded.
     pub fn proof(&self) -> Result<FinalityProof, RecordFault> {
-        let from = PREFIX_BYTES + self.lengths[0];
-        legacy::decode_proof(&self.payload[from..from + self.lengths[1]])
+        let start = PREFIX_BYTES + self.block_len;
+        legacy::decode_proof(&self.payload[start..start + self.proof_len])
             .map_err(|e| RecordFault::Proof(Arc::new(e)))
     }
 
-    /// The receipts; `None` when the block was repaired and no peer had its receipts.
+    /// Decodes the receipts. Returns `None` if the block was repaired and no peer had them.
     ///
     /// # Errors
     /// When they cannot be decoded.
@@ -241,24 +260,25 @@ impl BlockRecord {
         self.encoded_receipts().map(decode_receipts).transpose()
     }
 
-    /// The receipts as they are stored; see [`decode_receipts`].
+    /// Returns the receipts as they are stored; see [`decode_receipts`].
     pub fn encoded_receipts(&self) -> Option<&[u8]> {
-        let from = PREFIX_BYTES + self.lengths[0] + self.lengths[1];
-        self.receipts
-            .map(|length| &self.payload[from..from + length])
+        let start = PREFIX_BYTES + self.block_len + self.proof_len;
+        self.receipts_len
+            .map(|length| &self.payload[start..start + length])
     }
 
     /// Returns whether the block has transactions, and the record lacks their receipts.
     pub fn lacks_receipts(&self) -> bool {
-        self.receipts.is_none() && !raw_transactions(self.block()).is_ok_and(|all| all.is_empty())
+        self.receipts_len.is_none()
+            && !raw_transactions(self.block()).is_ok_and(|all| all.is_empty())
     }
 
-    /// Bytes of the record without compression.
+    /// Returns the uncompressed size of the record in bytes.
     pub fn size(&self) -> usize {
         self.payload.len()
     }
 
-    /// The senders of the transactions, in their order.
+    /// Returns the senders of the transactions, in their order.
     pub fn senders(&self) -> Vec<Address> {
         self.raw_senders()
             .iter()
@@ -267,10 +287,10 @@ impl BlockRecord {
             .collect()
     }
 
-    /// As [`Self::senders`], without a copy.
+    /// Returns the same as [`Self::senders`], without a copy.
     pub fn raw_senders(&self) -> &[[u8; 20]] {
-        let from = PREFIX_BYTES + self.lengths[0] + self.lengths[1] + self.receipts.unwrap_or(0);
-        self.payload[from..].as_chunks().0
+        let start = PREFIX_BYTES + self.block_len + self.proof_len + self.receipts_len.unwrap_or(0);
+        self.payload[start..].as_chunks().0
     }
 }
 
@@ -288,10 +308,10 @@ pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
 /// Reads stored receipts.
 ///
 /// # Errors
-/// When the bytes are anything else.
+/// When the bytes are not encoded receipts.
 pub fn decode_receipts(bytes: &[u8]) -> Result<Vec<Receipt>, RecordFault> {
     split_receipts(bytes)
-        .map(|one| Ok(Receipt::decode(one?)?))
+        .map(|encoded| Ok(Receipt::decode(encoded?)?))
         .collect()
 }
 
@@ -301,14 +321,16 @@ pub fn split_receipts(mut bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], Re
         if bytes.is_empty() {
             return None;
         }
-        let framed = std::mem::take(&mut bytes).split_first_chunk::<4>();
-        let split = framed
+
+        // Taking the bytes leaves an empty slice, which ends the iteration after an error.
+        let split = std::mem::take(&mut bytes)
+            .split_first_chunk::<4>()
             .and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
-        let Some((one, rest)) = split else {
+        let Some((receipt, rest)) = split else {
             return Some(Err(RecordFault::ReceiptsCut));
         };
         bytes = rest;
-        Some(Ok(one))
+        Some(Ok(receipt))
     })
 }
 
@@ -319,15 +341,17 @@ pub fn failed_count(receipts: &[u8]) -> usize {
     })
 }
 
-/// The raw transactions inside an encoded block.
+/// Returns the raw transactions inside an encoded block.
 ///
 /// # Errors
 /// When the bytes are not a block.
 pub fn raw_transactions(block: &[u8]) -> Result<Vec<&[u8]>, alloy_rlp::Error> {
     let mut rest = block;
-    let mut body = RlpHeader::decode_bytes(&mut rest, true)?;
-    RlpHeader::decode_bytes(&mut body, true)?;
-    let mut list = RlpHeader::decode_bytes(&mut body, true)?;
+    let mut items = RlpHeader::decode_bytes(&mut rest, true)?;
+    // Skip the header. The list of transactions follows it.
+    RlpHeader::decode_bytes(&mut items, true)?;
+    let mut list = RlpHeader::decode_bytes(&mut items, true)?;
+
     let mut raw = Vec::new();
     while !list.is_empty() {
         raw.push(RlpHeader::decode_bytes(&mut list, false)?);
@@ -355,10 +379,10 @@ pub struct NewBlock<'a> {
 pub struct BlockLogReport {
     /// The torn tail that was cut.
     pub cut: Option<Stretch>,
-    /// Damage behind the checkpoint.
+    /// Damage in the part of the log that was written after the checkpoint.
     pub damage: Vec<Stretch>,
-    /// Heights behind the checkpoint that have no readable record although later ones have:
-    /// first and last of each gap.
+    /// The first and last height of each gap above the checkpoint: heights that have no readable
+    /// record although later ones do.
     pub missing: Vec<(Height, Height)>,
     /// Whether the index was rebuilt from the whole log.
     pub rebuilt: bool,
@@ -373,9 +397,9 @@ pub struct BlockLog {
     log: Mutex<RecordLog>,
     reader: LogReader,
     index: HeightIndex,
-    oldest: Oldest,
+    oldest: OldestHeight,
     marks: Marks,
-    compresses: AtomicBool,
+    is_compressing: AtomicBool,
 }
 
 impl BlockLog {
@@ -393,52 +417,60 @@ impl BlockLog {
     ) -> Result<(Self, BlockLogReport), LogError> {
         options.access.create_dir(dir)?;
         let index = HeightIndex::open(&dir.join(INDEX_FILE), origin, options.access)?;
-        let indexed = checkpoint == origin.height() || index.get(checkpoint)?.is_some();
-        let (from, scan_from) = if indexed {
+
+        // Trust the index up to the checkpoint. If it lacks that block, rebuild it from the start.
+        let is_indexed = checkpoint == origin.height() || index.get(checkpoint)?.is_some();
+        let (trusted_height, scan_from) = if is_indexed {
             (checkpoint, position)
         } else {
             (origin.height(), 0)
         };
-        index.truncate(from)?;
-        let mut failed = None;
-        let mut bad = Vec::new();
-        let (mut log, opened) = RecordLog::open(dir, options, scan_from, &mut |record| {
+        index.truncate(trusted_height)?;
+
+        let mut first_index_error: Option<FileError> = None;
+        let mut unparsable_positions = Vec::new();
+        let (mut log, log_report) = RecordLog::open(dir, options, scan_from, &mut |record| {
             if failures::is_record(&record.payload) {
                 return;
             }
             match BlockRecord::parse(record.payload) {
                 Ok(block) => {
-                    let set = index.set(block.height, record.position);
-                    failed = failed.take().or(set.err());
+                    if let Err(error) = index.set(block.height, record.position) {
+                        first_index_error.get_or_insert(error);
+                    }
                 }
-                Err(_) => bad.push(record.position),
+                Err(_) => unparsable_positions.push(record.position),
             }
         })?;
-        if let Some(error) = failed {
+        if let Some(error) = first_index_error {
             return Err(error.into());
         }
-        for position in bad {
+        for position in unparsable_positions {
             tracing::warn!(position, "ignoring a block log record that is not a block");
         }
-        // Blocks that a lost tail took below the checkpoint must read as damaged, so that they are repaired.
+
+        // If the log has lost its tail, blocks up to the checkpoint may be gone. They must read as
+        // damaged, so that they are repaired.
         log.skip_to(position)?;
         if index.top() < checkpoint {
             index.set(checkpoint, 0)?;
         }
 
-        let stored_oldest = Oldest::stored(dir);
+        let stored_oldest = OldestHeight::stored(dir);
         let oldest = match stored_oldest {
             Some(height) => height,
-            None => oldest_of(&logged(&log, &index)?, origin, checkpoint),
+            None => infer_oldest(&indexed_blocks(&log, &index)?, origin, checkpoint),
         };
-        let oldest = Oldest::new(dir, options.access, oldest);
+        let oldest = OldestHeight::new(dir, options.access, oldest);
         let is_new = index.top() == origin.height();
         if is_new && stored_oldest.is_none() {
             oldest.set(origin.first_block())?;
         }
 
+        // Collect the gaps among the scanned heights.
         let mut missing: Vec<(Height, Height)> = Vec::new();
-        for height in (from.0 + 1).max(oldest.get().0)..=index.top().0 {
+        let first_scanned = (trusted_height.0 + 1).max(oldest.get().0);
+        for height in first_scanned..=index.top().0 {
             if index.get(Height(height))?.is_none() {
                 match missing.last_mut() {
                     Some((_, last)) if last.0 + 1 == height => *last = Height(height),
@@ -446,18 +478,19 @@ impl BlockLog {
                 }
             }
         }
+
         let report = BlockLogReport {
-            cut: opened.cut,
-            damage: opened.damage,
+            cut: log_report.cut,
+            damage: log_report.damage,
             missing,
-            rebuilt: !indexed,
+            rebuilt: !is_indexed,
             recounted: stored_oldest.is_none() && !is_new,
         };
         Ok((Self::new(dir, options.access, log, index, oldest)?, report))
     }
 
-    /// Opens the log of a stopped node without its state store, and changes no file. Only the last segment is scanned, unless the
-    /// index is lost. Also returns the blocks that the log has.
+    /// Opens the log of a stopped node without its state store, and changes no file. Only the last
+    /// segment is scanned, unless the index is lost. Also returns the heights that the log holds.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -470,22 +503,24 @@ impl BlockLog {
             access,
             ..BLOCK_LOG_OPTIONS
         };
-        let mut failed = None;
+
+        let mut first_index_error: Option<FileError> = None;
         let (log, _) = RecordLog::open(dir, options, scan_from, &mut |record| {
-            if let Ok(block) = BlockRecord::parse(record.payload) {
-                let set = index.set(block.height, record.position);
-                failed = failed.take().or(set.err());
+            if let Ok(block) = BlockRecord::parse(record.payload)
+                && let Err(error) = index.set(block.height, record.position)
+            {
+                first_index_error.get_or_insert(error);
             }
         })?;
-        if let Some(error) = failed {
+        if let Some(error) = first_index_error {
             return Err(error.into());
         }
 
-        let blocks = match Oldest::stored(dir) {
+        let blocks = match OldestHeight::stored(dir) {
             Some(oldest) => BlockRanges::of(oldest, index.top()),
-            None => logged(&log, &index)?,
+            None => indexed_blocks(&log, &index)?,
         };
-        let oldest = Oldest::new(dir, access, blocks.first().unwrap_or(origin.first_block()));
+        let oldest = OldestHeight::new(dir, access, blocks.first().unwrap_or(origin.first_block()));
         Ok((Self::new(dir, access, log, index, oldest)?, blocks))
     }
 
@@ -494,7 +529,7 @@ impl BlockLog {
         access: Access,
         log: RecordLog,
         index: HeightIndex,
-        oldest: Oldest,
+        oldest: OldestHeight,
     ) -> Result<Self, LogError> {
         Ok(Self {
             marks: Marks::open(dir, access, index.top())?,
@@ -502,27 +537,31 @@ impl BlockLog {
             log: Mutex::new(log),
             index,
             oldest,
-            compresses: AtomicBool::new(false),
+            is_compressing: AtomicBool::new(false),
         })
     }
 
-    /// Compresses the records that are appended from now on, until the log is closed. Releases up to 0.5 cannot read those.
+    /// Compresses the records that are appended from this call on, until the log is closed.
+    /// Releases up to 0.5 cannot read compressed records.
     pub fn begin_compressing(&self) {
-        self.compresses.store(true, Ordering::Release);
+        self.is_compressing.store(true, Ordering::Release);
     }
 
     /// Returns whether new records are compressed.
     pub fn compresses(&self) -> bool {
-        self.compresses.load(Ordering::Acquire)
+        self.is_compressing.load(Ordering::Acquire)
     }
 
     /// Returns the form in which a record is appended.
     fn stored_form(&self, record: Vec<u8>) -> Vec<u8> {
-        let compressed = self.compresses().then(|| compression::compress(&record));
-        compressed.flatten().unwrap_or(record)
+        if self.compresses() {
+            compression::compress(&record).unwrap_or(record)
+        } else {
+            record
+        }
     }
 
-    /// Returns what is known about the records beside their content.
+    /// Returns the marks that say which certificates are unverified and which receipts are missing.
     pub fn marks(&self) -> &Marks {
         &self.marks
     }
@@ -535,12 +574,14 @@ impl BlockLog {
         Ok(self.index.get(height)?.is_some())
     }
 
-    /// Lowest height from which on every block is kept; the chain's first block when none was dropped.
+    /// Returns the height from which on every block is kept. This is the chain's first block if
+    /// none was dropped.
     pub fn oldest(&self) -> Height {
         self.oldest.get()
     }
 
-    /// Returns the lowest height that [`Self::drop_below`] needs in order to free `bytes`, or as many as it can.
+    /// Returns the lowest height to pass to [`Self::drop_below`] in order to free `bytes`, or as
+    /// many bytes as possible.
     ///
     /// # Errors
     /// When the index cannot be read.
@@ -549,17 +590,19 @@ impl BlockLog {
         let (Some(first), Some(last)) = (segments.first(), segments.last()) else {
             return Ok(self.oldest());
         };
-        let kept = segments.iter().find(|base| **base - first >= bytes);
-        let kept = *kept.unwrap_or(last);
-        // Downwards, because backfilled and repaired blocks lie behind newer ones.
-        let (oldest, mut height) = (self.oldest(), self.top());
+        let first_kept_segment = *segments
+            .iter()
+            .find(|base| **base - first >= bytes)
+            .unwrap_or(last);
+
+        // Search from the top down, because backfilled and repaired blocks come after newer ones in
+        // the log.
+        let oldest = self.oldest();
+        let mut height = self.top();
         while height > oldest {
             let below = Height(height.0 - 1);
-            if self
-                .index
-                .get(below)?
-                .is_none_or(|position| position < kept)
-            {
+            let position = self.index.get(below)?;
+            if position.is_none_or(|position| position < first_kept_segment) {
                 break;
             }
             height = below;
@@ -567,12 +610,15 @@ impl BlockLog {
         Ok(height)
     }
 
-    /// Removes the segments that hold only blocks below `height`. Blocks for which `stays` holds are appended again before,
-    /// and stay readable. Returns whether a segment was removed. Older blocks that were fetched after newer ones stay until
-    /// these are below `height`, too.
+    /// Removes the segments that hold only blocks below `height`, and returns whether there were
+    /// any.
+    ///
+    /// Blocks for which `stays` returns `true` are first appended again, and so stay readable.
+    /// Older blocks that were fetched after newer ones stay until the newer ones are below
+    /// `height`, too.
     ///
     /// # Errors
-    /// When a file operation fails: nothing but time is lost then, unless it is the log that failed.
+    /// When a file operation fails. That loses no data, unless the log itself failed.
     pub fn drop_below(
         &self,
         height: Height,
@@ -581,61 +627,75 @@ impl BlockLog {
         let Some(position) = self.index.get(height)? else {
             return Ok(false);
         };
+
+        // The boundary is the start of the segment with the block at `height`. If that segment is
+        // the first, there is nothing to remove.
         let (segments, _) = self.reader.bounds();
-        let kept = segments.iter().rev().find(|base| **base <= position);
-        let Some(&kept) = kept.filter(|base| Some(*base) != segments.first()) else {
+        let segment = segments.iter().rev().find(|base| **base <= position);
+        let Some(&boundary) = segment.filter(|base| Some(*base) != segments.first()) else {
             return Ok(false);
         };
-        let mut moved = 0;
+
+        // Give up if too many newer blocks lie before the boundary and would have to be copied.
+        let mut blocks_to_move = 0;
         for newer in height.0..=self.top().0 {
             let position = self.index.get(Height(newer))?;
-            moved += usize::from(position.is_some_and(|position| position < kept));
-            if moved > MAX_MOVED {
+            blocks_to_move += usize::from(position.is_some_and(|position| position < boundary));
+            if blocks_to_move > MAX_MOVED_BLOCKS {
                 return Ok(false);
             }
         }
-        let mut oldest = height.0;
-        while oldest > self.oldest().0
-            && self
-                .index
-                .get(Height(oldest - 1))?
-                .is_some_and(|position| position >= kept)
-        {
-            oldest -= 1;
+
+        // The blocks directly below `height` survive too, as far as they lie in kept segments.
+        let mut new_oldest = height.0;
+        while new_oldest > self.oldest().0 {
+            let position = self.index.get(Height(new_oldest - 1))?;
+            if position.is_none_or(|position| position < boundary) {
+                break;
+            }
+            new_oldest -= 1;
         }
+
+        // Copy the blocks that must survive to the end of the log.
         for item in self.reader.records(0) {
             let Item::Record(record) = item? else {
-                continue; // damage below the bound is of no interest any more
+                // Damage does not matter in a segment that is about to be removed.
+                continue;
             };
             let position = record.position;
-            if position >= kept {
+            if position >= boundary {
                 break;
             }
             let Ok(block) = BlockRecord::parse(record.payload) else {
                 continue;
             };
-            // Blocks above the bound lie here, too, where older ones were fetched after them.
-            let is_kept = block.height >= height || (block.height.0 < oldest && stays(&block));
+
+            // Blocks from `height` on lie before the boundary if older ones were fetched later.
+            let is_kept = block.height >= height || (block.height.0 < new_oldest && stays(&block));
             if !is_kept {
                 continue;
             }
+
             let stored = self.stored_form(block.payload);
             let mut log = self.log.lock();
+            // Do not copy a record that a later one of the same height has replaced.
             if self.index.get(block.height)? == Some(position) {
-                let failed = failures::read(&self.reader, block.height, position)?;
-                let position = log.append(&[&stored])?;
-                failures::append(&mut log, block.height, failed.as_deref())?;
-                self.index.set(block.height, position)?;
+                let encoded_failures = failures::read(&self.reader, block.height, position)?;
+                let new_position = log.append(&[&stored])?;
+                failures::append(&mut log, block.height, encoded_failures.as_deref())?;
+                self.index.set(block.height, new_position)?;
             }
         }
+
+        // Remove the segments last, once the copies, the index and the oldest height are durable.
         self.sync()?;
         self.index.sync()?;
-        self.oldest.set(Height(oldest))?;
-        self.log.lock().drop_below(kept)?;
+        self.oldest.set(Height(new_oldest))?;
+        self.log.lock().drop_below(boundary)?;
         Ok(true)
     }
 
-    /// Notes that every block is kept from this height on, and none for certain below; durable when it returns.
+    /// Records durably that every block from `height` on is kept. Lower blocks may be missing.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -649,17 +709,17 @@ impl BlockLog {
         height < self.oldest() && segments.first().is_none_or(|first| position < *first)
     }
 
-    /// Highest height with a record.
+    /// Returns the highest height with a record.
     pub fn top(&self) -> Height {
         self.index.top()
     }
 
-    /// Position at which the next record will begin.
+    /// Returns the position at which the next record will begin.
     pub fn end(&self) -> u64 {
         self.log.lock().end()
     }
 
-    /// Bytes on disk.
+    /// Returns the size of the log on disk.
     pub fn total_bytes(&self) -> u64 {
         self.reader.total_bytes()
     }
@@ -672,22 +732,26 @@ impl BlockLog {
     pub fn append(&self, new: &NewBlock<'_>) -> Result<(), LogError> {
         let proof = borsh::to_vec(new.proof).expect("writing to a Vec does not fail");
         let receipts = new.receipts.map(encode_receipts);
+
         let mut prefix = [0; PREFIX_BYTES];
         prefix[0] = VERSION;
         prefix[1..9].copy_from_slice(&new.height.0.to_le_bytes());
         prefix[9..13].copy_from_slice(&(new.block.len() as u32).to_le_bytes());
         prefix[13..17].copy_from_slice(&(proof.len() as u32).to_le_bytes());
-        let length = receipts.as_ref().map_or(NO_RECEIPTS, |r| r.len() as u32);
-        prefix[17..21].copy_from_slice(&length.to_le_bytes());
+        let receipts_len = receipts.as_ref().map_or(NO_RECEIPTS, |r| r.len() as u32);
+        prefix[17..21].copy_from_slice(&receipts_len.to_le_bytes());
+
         let receipts = receipts.unwrap_or_default();
         let mut parts: Vec<&[u8]> = vec![&prefix, new.block, &proof, &receipts];
         parts.extend(new.senders.iter().map(|sender| sender.as_slice()));
         let stored = self.stored_form(parts.concat());
-        let failed = new.receipts.and_then(axolotl_ledger::failures::encode);
-        // Held until the index has the record: a checkpoint may begin right above it.
+        let encoded_failures = new.receipts.and_then(axolotl_ledger::failures::encode);
+
+        // Hold the lock until the index has the record. Otherwise a checkpoint could begin right
+        // after a record that is not indexed yet.
         let mut log = self.log.lock();
         let position = log.append(&[&stored])?;
-        failures::append(&mut log, new.height, failed.as_deref())?;
+        failures::append(&mut log, new.height, encoded_failures.as_deref())?;
         Ok(self.index.set(new.height, position)?)
     }
 
@@ -699,8 +763,9 @@ impl BlockLog {
         self.log.lock().sync()
     }
 
-    /// Makes the index durable, and the records that it names: before a checkpoint is, so that what lies before the
-    /// checkpoint need not be read again. Older blocks may have been appended since the last sync.
+    /// Makes the index and the records that it points to durable. Call this before a checkpoint
+    /// becomes durable, so that a restart need not scan the log before the checkpoint. The log is
+    /// synced too, because older blocks may have been appended since its last sync.
     ///
     /// # Errors
     /// When the sync fails.
@@ -709,7 +774,7 @@ impl BlockLog {
         Ok(self.index.sync()?)
     }
 
-    /// The record of a height; `None` above the top, and for a block that was dropped.
+    /// Returns the record of a height, or `None` if it is above the top or was dropped.
     ///
     /// # Errors
     /// [`BlockLogError::Damaged`] when the record is not what was written.
@@ -717,19 +782,22 @@ impl BlockLog {
         if !self.index.covers(height) {
             return Ok(None);
         }
+
         let position = self.index.get(height)?.unwrap_or(0);
         let damaged = |why: RecordFault| BlockLogError::Damaged {
             height,
             position,
             why,
         };
-        // Dropped, or never there: a node that copied the state of another one begins with the block of that state.
+        // The block was dropped, or was never there: the log of a node that joined by state sync
+        // begins with the block of the downloaded state.
         if position == 0 && height < self.oldest() {
             return Ok(None);
         }
         if position == 0 {
             return Err(damaged(RecordFault::Missing));
         }
+
         let read = self.reader.read(position);
         if read.is_err() && self.is_dropped(height, position) {
             return Ok(None);
@@ -738,6 +806,7 @@ impl BlockLog {
             LogError::Damaged { .. } => damaged(RecordFault::Log(Arc::new(e))),
             other => BlockLogError::Log(other),
         })?;
+
         let record = BlockRecord::parse(payload).map_err(damaged)?;
         if record.height == height {
             Ok(Some(record))
@@ -746,7 +815,8 @@ impl BlockLog {
         }
     }
 
-    /// Returns the encoded [failures](axolotl_ledger::failures) of a block, if it has some and they are known.
+    /// Returns the encoded [failures](axolotl_ledger::failures) of a block, if it has some and they
+    /// are known.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -770,20 +840,21 @@ impl BlockLog {
 }
 
 /// Returns the blocks that the index places in a segment that still exists.
-fn logged(log: &RecordLog, index: &HeightIndex) -> Result<BlockRanges, FileError> {
+fn indexed_blocks(log: &RecordLog, index: &HeightIndex) -> Result<BlockRanges, FileError> {
     let (segments, _) = log.reader().bounds();
     index.scan(segments.first().copied().unwrap_or_default())
 }
 
-/// Returns the height from which on `logged` has no gap up to the checkpoint, or up to its own end
+/// Returns the height from which on `blocks` has no gap up to the checkpoint, or up to its own end
 /// if there is no checkpoint.
 ///
 /// Blocks that are missing at the end are a lost tail, and are repaired. Those above the checkpoint
 /// may belong to a state sync that is not finished, and say nothing about the chain below them.
-fn oldest_of(logged: &BlockRanges, origin: Origin, checkpoint: Height) -> Height {
+fn infer_oldest(blocks: &BlockRanges, origin: Origin, checkpoint: Height) -> Height {
     let has_checkpoint = checkpoint > origin.height();
-    let mut runs = logged.iter();
-    let newest = runs.rfind(|run| !has_checkpoint || *run.start() <= checkpoint.0);
+    let newest = blocks
+        .iter()
+        .rfind(|run| !has_checkpoint || *run.start() <= checkpoint.0);
 
     newest.map_or(origin.first_block(), |run| Height(*run.start()))
 }

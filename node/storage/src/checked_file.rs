@@ -1,28 +1,33 @@
 //! The file beneath the state store: every block is checked whenever it is read from disk.
 //!
-//! redb checks its pages only when it repairs a file or is asked to read all of it; in between it would serve whatever the
-//! disk returns, and a damaged inner page makes keys look absent. This backend keeps a checksum beside each block and
-//! refuses a block that does not have it. redb refuses everything after a failed read, so a store serves nothing
-//! once damage was found.
+//! In this module, a *block* is 4,096 bytes of the file, not a block of the chain.
+//!
+//! redb checks its pages only when it repairs a file or is asked to read all of it. In between it
+//! would serve whatever the disk returns, and a damaged inner page makes keys look absent. This
+//! backend keeps a checksum for each block, and refuses a block that does not match. redb refuses
+//! everything after a failed read, so a store serves nothing once damage was found.
 //!
 //! ```text
 //! block 0:   redb's header 320 | zeros | crc32c 4     the first 512 bytes, written at once; the rest is free
 //! groups of: checksums of the 1,024 blocks that follow, 4 bytes each | the blocks, 4,096 bytes each
 //! ```
 //!
-//! A checksum is the CRC-32C of the block's number and data. Blocks stay aligned to the system's pages: with the checksum
-//! behind each block, a write would touch two. After a crash a block and its checksum may not fit together, but then no
-//! commit names the block: redb writes blocks to free places, syncs, and only then writes the header.
+//! A checksum is the CRC-32C of the block's number and data. Checksums are grouped so that blocks
+//! stay aligned to the system's pages: with a checksum after each block, a write would touch two
+//! pages. After a crash a block may not match its checksum, but then no commit refers to the block:
+//! redb writes blocks to free space, syncs, and only then writes the header.
 //!
-//! Writes are collected and sorted, so that neighbouring blocks take one system call. All of them reach the file before its
-//! header or length changes, and before a sync.
+//! Writes are collected and sorted, so that adjacent blocks take one system call. All of them reach
+//! the file before its header or length changes, and before a sync.
 //!
-//! A file that is shorter than its header says has lost its end: redb syncs a longer file before the header names it, and
-//! shortens a file after the header. redb checks this only in a file that it closed. After a crash it would take the length
-//! as it finds it, and panic over the pages that are missing.
+//! A file that is shorter than its header says was truncated, because redb syncs a longer file
+//! before it updates the header, and shortens a file only after the update. redb checks the length
+//! only in a file that it closed cleanly. After a crash it would accept the length that it finds,
+//! and panic over the missing pages.
 //!
-//! A store that was found damaged gets the complement of its header's checksum, so that the next open fails at once instead of at
-//! the next read of the damaged block. No data is overwritten: the store may be the last copy of the state.
+//! When damage is found, the header's checksum is inverted, so that the next open fails at once
+//! instead of at the next read of the damaged block. No data is overwritten, because the store may
+//! be the last copy of the state.
 
 mod checksums;
 
@@ -38,26 +43,26 @@ use std::{
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::StorageBackend;
 
-use self::checksums::Checksums;
+use self::checksums::ChecksumCache;
 use crate::access::{Access, DataFile};
 
-/// Block of redb: all its reads and writes but those of the header are of whole blocks.
+/// redb's page size. Except for the header, redb reads and writes only whole blocks.
 const BLOCK_BYTES: usize = 4_096;
 const CHECKSUM_BYTES: usize = 4;
-/// Blocks whose checksums fill a block.
+/// The number of data blocks in a group. Their checksums fill one block.
 const GROUP_BLOCKS: u64 = (BLOCK_BYTES / CHECKSUM_BYTES) as u64;
 /// Bytes that a disk writes at once.
 const SECTOR_BYTES: usize = 512;
-/// Most blocks that wait to be written: 4 MiB, as much as redb hands over at once, in no useful order.
-const MAX_UNWRITTEN: usize = 1_024;
-/// Most blocks in one write.
-const MAX_RUN: usize = 32;
+/// 4 MiB, which is as much as redb hands over at once, in no useful order.
+const MAX_UNWRITTEN_BLOCKS: usize = 1_024;
+/// The maximum number of adjacent blocks that are joined into one system call.
+const MAX_BLOCKS_PER_WRITE: usize = 32;
 
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the block at byte {offset} is missing or fails its checksum")]
 pub struct DamagedBlock {
-    /// Place in the file.
+    /// The offset in the file, in bytes.
     pub offset: u64,
 }
 
@@ -68,13 +73,14 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 #[derive(Debug)]
 pub(crate) struct CheckedFile {
     file: DataFile,
-    found: FoundDamage,
-    /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
-    /// It has the blocks written since the last flush.
+    first_damage: FoundDamage,
+    /// The writer's lock, held while blocks or checksums are changed or written out. Readers never
+    /// take it, and so never wait for a write. It guards the numbers of the blocks that were
+    /// written since the last flush.
     writer: Mutex<HashSet<u64>>,
     /// Blocks that are not in the file yet, by number.
     unwritten: RwLock<BTreeMap<u64, Box<[u8]>>>,
-    checksums: Mutex<Checksums>,
+    checksums: Mutex<ChecksumCache>,
 }
 
 impl CheckedFile {
@@ -85,16 +91,16 @@ impl CheckedFile {
     pub(crate) fn open(path: &Path, access: Access) -> io::Result<Self> {
         Ok(Self {
             file: access.open(path)?,
-            found: FoundDamage::default(),
+            first_damage: FoundDamage::default(),
             writer: Mutex::default(),
             unwritten: RwLock::default(),
             checksums: Mutex::default(),
         })
     }
 
-    /// Returns where the first damage is noted.
+    /// Returns the shared cell that receives the first damage found.
     pub(crate) fn found(&self) -> FoundDamage {
-        Arc::clone(&self.found)
+        Arc::clone(&self.first_damage)
     }
 
     fn read_header(&self, out: &mut [u8]) -> io::Result<()> {
@@ -102,10 +108,13 @@ impl CheckedFile {
         let read = self.file.read_exact_at(&mut sector, 0);
         let (data, sum) = sector.split_at(SECTOR_BYTES - CHECKSUM_BYTES);
         self.check(0, 0, read, data, sum)?;
-        let blocks = self.len()? / BLOCK_BYTES as u64;
-        if blocks < declared_blocks(data) {
-            return self.damaged(self.file.len()?);
+
+        // Detect a truncated file here, because redb would panic over the missing pages.
+        let blocks_in_file = self.len()? / BLOCK_BYTES as u64;
+        if blocks_in_file < declared_blocks(data) {
+            return self.report_damage(self.file.len()?);
         }
+
         out.copy_from_slice(&data[..out.len()]);
         Ok(())
     }
@@ -117,19 +126,22 @@ impl CheckedFile {
             return Ok(());
         }
         drop(unwritten);
-        let (place, sum_place) = places(block);
+
+        let offsets = file_offsets(block);
         let mut sum = [0; CHECKSUM_BYTES];
-        let read = self.file.read_exact_at(out, place).and_then(|()| {
-            sum = self.checksums.lock().get(&self.file, sum_place)?;
+        let read = self.file.read_exact_at(out, offsets.data).and_then(|()| {
+            sum = self.checksums.lock().get(&self.file, offsets.checksum)?;
             Ok(())
         });
-        self.check(block, place, read, out, &sum)
+        self.check(block, offsets.data, read, out, &sum)
     }
 
     fn write_block(&self, block: u64, data: &[u8]) -> io::Result<()> {
         let mut writer = self.writer.lock();
-        // At its commit, redb writes each leaf again that has left its cache. Older blocks are not compared: after a failed sync,
-        // the page cache may show what the disk lacks.
+
+        // Skip a write that changes nothing: at a commit, redb rewrites each leaf that has left its
+        // cache. Compare only blocks that were written since the last flush, because after a failed
+        // sync the page cache may show data that the disk lacks.
         if writer.contains(&block) {
             let mut before = [0; BLOCK_BYTES];
             self.read_block(block, &mut before)?;
@@ -137,65 +149,76 @@ impl CheckedFile {
                 return Ok(());
             }
         }
-        let unwritten = || self.unwritten.write();
-        let is_full = unwritten().len() >= MAX_UNWRITTEN;
+
+        let is_full = self.unwritten.write().len() >= MAX_UNWRITTEN_BLOCKS;
         if is_full {
-            self.write_out(&writer)?;
+            self.write_pending_blocks(&writer)?;
             if self.checksums.lock().is_full() {
                 self.write_checksums(&writer)?;
             }
-            // The sync of a vote would otherwise queue behind a whole checkpoint.
+            // Sync in small steps. Otherwise the sync of a consensus vote would queue behind the
+            // writes of a whole checkpoint.
             self.file.sync_data()?;
         }
-        unwritten().insert(block, data.into());
+
+        self.unwritten.write().insert(block, data.into());
         writer.insert(block);
         Ok(())
     }
 
-    /// Writes the blocks that wait. After an error they all still wait.
-    fn write_out(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
+    /// Writes the queued blocks to the file. After an error, all of them stay queued.
+    fn write_pending_blocks(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
         let unwritten = self.unwritten.read();
         let blocks: Vec<(u64, &[u8])> = unwritten.iter().map(|(n, data)| (*n, &**data)).collect();
-        let neighbours =
-            blocks.chunk_by(|a, b| places(a.0).0 + BLOCK_BYTES as u64 == places(b.0).0);
-        let mut joined = Vec::new();
-        for run in neighbours.flat_map(|neighbours| neighbours.chunks(MAX_RUN)) {
-            joined.clear();
-            run.iter()
-                .for_each(|(_, data)| joined.extend_from_slice(data));
-            self.file.write_all_at(&joined, places(run[0].0).0)?;
+        let adjacent_runs = blocks.chunk_by(|(block, _), (next, _)| {
+            file_offsets(*block).data + BLOCK_BYTES as u64 == file_offsets(*next).data
+        });
+
+        let mut buffer = Vec::new();
+        for run in adjacent_runs.flat_map(|adjacent| adjacent.chunks(MAX_BLOCKS_PER_WRITE)) {
+            buffer.clear();
+            for (_, data) in run {
+                buffer.extend_from_slice(data);
+            }
+            let (first_block, _) = run[0];
+            self.file
+                .write_all_at(&buffer, file_offsets(first_block).data)?;
+
             for (block, data) in run {
                 let sum = checksum(*block, data);
                 self.checksums
                     .lock()
-                    .set(&self.file, places(*block).1, sum)?;
+                    .set(&self.file, file_offsets(*block).checksum, sum)?;
             }
         }
         drop(unwritten);
+
+        // Free the blocks after the lock is released, so that readers do not wait for that.
         let written = mem::take(&mut *self.unwritten.write());
         drop(written);
         Ok(())
     }
 
-    /// Writes the changed checksums and forgets all, so that damage to them on disk is found. After an error none is forgotten.
+    /// Writes the changed checksums and clears their cache, so that later reads notice damage to
+    /// the checksums on disk. After an error, the cache stays as it is.
     fn write_checksums(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
         let changed = self.checksums.lock().changed();
-        for (place, bytes) in changed {
-            self.file.write_all_at(&bytes, place)?;
+        for (offset, bytes) in changed {
+            self.file.write_all_at(&bytes, offset)?;
         }
-        *self.checksums.lock() = Checksums::default();
+        *self.checksums.lock() = ChecksumCache::default();
         Ok(())
     }
 
-    /// Hands everything that was written so far to the system.
+    /// Hands all queued blocks and checksums to the operating system, without a sync.
     fn flush(&self) -> io::Result<()> {
         let mut writer = self.writer.lock();
         *writer = HashSet::new();
-        self.write_out(&writer)?;
+        self.write_pending_blocks(&writer)?;
         self.write_checksums(&writer)
     }
 
-    /// Notes damage when a read ended before its end, or data do not have their checksum.
+    /// Checks the outcome of a read. A short read or a wrong checksum is reported as damage.
     fn check(
         &self,
         block: u64,
@@ -207,19 +230,20 @@ impl CheckedFile {
         match read {
             Ok(()) if checksum(block, data) == sum => Ok(()),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-            _ => self.damaged(offset),
+            _ => self.report_damage(offset),
         }
     }
 
-    /// Notes damage at a place in the file, and returns its error.
-    fn damaged(&self, offset: u64) -> io::Result<()> {
+    /// Records damage at an offset of the file, and always returns it as an error.
+    fn report_damage(&self, offset: u64) -> io::Result<()> {
         let damage = DamagedBlock { offset };
-        // The first one is reported.
-        let _ = self.found.set(damage);
+        // Only the first damage is kept.
+        let _ = self.first_damage.set(damage);
         self.mark_damaged()?;
         Err(io::Error::new(io::ErrorKind::InvalidData, damage))
     }
 
+    /// Inverts the header's checksum, so that the next open fails.
     fn mark_damaged(&self) -> io::Result<()> {
         let mut header = [0; SECTOR_BYTES - CHECKSUM_BYTES];
         self.file.read_at(&mut header, 0)?;
@@ -228,43 +252,51 @@ impl CheckedFile {
     }
 }
 
-/// Returns whether redb wrote a file without this backend: it has redb's magic number, and zeros for the header's checksum.
+/// Returns whether redb wrote a file without this backend. Such a file has redb's magic number, and
+/// zeros in place of the header's checksum.
 pub(crate) fn is_plain_redb(path: &Path) -> io::Result<bool> {
     use io::ErrorKind::{NotFound, UnexpectedEof};
+
     let mut sector = [0; SECTOR_BYTES];
     match File::open(path).and_then(|file| file.read_exact_at(&mut sector, 0)) {
         Err(error) if matches!(error.kind(), NotFound | UnexpectedEof) => return Ok(false),
         read => read?,
     }
+
     let (data, sum) = sector.split_at(SECTOR_BYTES - CHECKSUM_BYTES);
     Ok(data.starts_with(b"redb") && sum == [0; CHECKSUM_BYTES] && sum != checksum(0, data))
 }
 
-fn checksum(seed: u64, data: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let seed = crc32c::crc32c(&seed.to_le_bytes());
+/// Returns the CRC-32C of a block's number and data.
+fn checksum(block: u64, data: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let seed = crc32c::crc32c(&block.to_le_bytes());
     crc32c::crc32c_append(seed, data).to_le_bytes()
 }
 
-/// Returns the number of blocks in a store, the header's among them, as its header gives it. Source: redb's
-/// `docs/design.md`, "Database header", file format 3.
+/// Returns the number of blocks that a store's header declares, including the header's own. Source:
+/// redb's `docs/design.md`, "Database header", file format 3.
 fn declared_blocks(header: &[u8]) -> u64 {
     let (fields, _) = header.as_chunks();
     let field = |offset: usize| u64::from(u32::from_le_bytes(fields[offset / size_of::<u32>()]));
-    let (region_header, region_data) = (field(16), field(20));
-    let (full_regions, trailing_data) = (field(24), field(28));
-    let trailing = match trailing_data {
+    let region_header_blocks = field(16);
+    let region_data_blocks = field(20);
+    let full_regions = field(24);
+    let trailing_data_blocks = field(28);
+
+    let trailing_region_blocks = match trailing_data_blocks {
         0 => 0,
-        data => region_header + data,
+        data_blocks => region_header_blocks + data_blocks,
     };
     full_regions
-        .saturating_mul(region_header + region_data)
-        .saturating_add(1 + trailing)
+        .saturating_mul(region_header_blocks + region_data_blocks)
+        .saturating_add(1 + trailing_region_blocks)
 }
 
-/// Numbers of the blocks that a read or write covers.
-fn blocks(offset: u64, length: usize) -> io::Result<std::ops::Range<u64>> {
-    let whole = offset.is_multiple_of(BLOCK_BYTES as u64) && length.is_multiple_of(BLOCK_BYTES);
-    if offset == 0 || !whole {
+/// Returns the numbers of the blocks that a read or write covers.
+fn covered_blocks(offset: u64, length: usize) -> io::Result<std::ops::Range<u64>> {
+    let is_aligned =
+        offset.is_multiple_of(BLOCK_BYTES as u64) && length.is_multiple_of(BLOCK_BYTES);
+    if offset == 0 || !is_aligned {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             format!("{length} bytes at {offset} are not whole blocks"),
@@ -274,42 +306,59 @@ fn blocks(offset: u64, length: usize) -> io::Result<std::ops::Range<u64>> {
     Ok(first..first + (length / BLOCK_BYTES) as u64)
 }
 
-/// Places of a block, from 1 on, and of its checksum in the file.
-fn places(block: u64) -> (u64, u64) {
-    let (group, index) = ((block - 1) / GROUP_BLOCKS, (block - 1) % GROUP_BLOCKS);
-    let sums = (1 + group * (1 + GROUP_BLOCKS)) * BLOCK_BYTES as u64;
-    (
-        sums + (1 + index) * BLOCK_BYTES as u64,
-        sums + index * CHECKSUM_BYTES as u64,
-    )
+/// Where a block and its checksum lie in the file, in bytes.
+struct BlockOffsets {
+    data: u64,
+    checksum: u64,
+}
+
+/// Returns the offsets of a block. `block` must not be 0, which is the header.
+fn file_offsets(block: u64) -> BlockOffsets {
+    let group = (block - 1) / GROUP_BLOCKS;
+    let index_in_group = (block - 1) % GROUP_BLOCKS;
+    let group_start = (1 + group * (1 + GROUP_BLOCKS)) * BLOCK_BYTES as u64;
+    BlockOffsets {
+        data: group_start + (1 + index_in_group) * BLOCK_BYTES as u64,
+        checksum: group_start + index_in_group * CHECKSUM_BYTES as u64,
+    }
 }
 
 impl StorageBackend for CheckedFile {
     fn len(&self) -> io::Result<u64> {
         let length = self.file.len()?;
-        let Some(blocks) = (length / BLOCK_BYTES as u64).checked_sub(1) else {
-            return Ok(length); // empty, or no store at all
+        let Some(blocks_after_header) = (length / BLOCK_BYTES as u64).checked_sub(1) else {
+            // The file is empty, or is not a store at all.
+            return Ok(length);
         };
-        // A file that was cut within a block ends before it; the header says that there were more.
-        let (groups, rest) = (blocks / (1 + GROUP_BLOCKS), blocks % (1 + GROUP_BLOCKS));
-        Ok((1 + groups * GROUP_BLOCKS + rest.saturating_sub(1)) * BLOCK_BYTES as u64)
+
+        // redb does not see the blocks of checksums, so leave them out. A partial last block does
+        // not count either: `read_header` then finds fewer blocks than the header declares.
+        let full_groups = blocks_after_header / (1 + GROUP_BLOCKS);
+        let last_group_blocks = blocks_after_header % (1 + GROUP_BLOCKS);
+        let data_blocks = full_groups * GROUP_BLOCKS + last_group_blocks.saturating_sub(1);
+        Ok((1 + data_blocks) * BLOCK_BYTES as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         if is_header(offset, out.len()) {
             return self.read_header(out);
         }
-        let mut blocks = blocks(offset, out.len())?.zip(out.chunks_exact_mut(BLOCK_BYTES));
-        blocks.try_for_each(|(block, out)| self.read_block(block, out))
+
+        covered_blocks(offset, out.len())?
+            .zip(out.chunks_exact_mut(BLOCK_BYTES))
+            .try_for_each(|(block, out)| self.read_block(block, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.flush()?;
-        let last = (len / BLOCK_BYTES as u64).saturating_sub(1);
-        self.file.set_len(match last {
-            0 => len,
-            last => places(last).0 + BLOCK_BYTES as u64,
-        })
+
+        let last_block = (len / BLOCK_BYTES as u64).saturating_sub(1);
+        let file_len = if last_block == 0 {
+            len
+        } else {
+            file_offsets(last_block).data + BLOCK_BYTES as u64
+        };
+        self.file.set_len(file_len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -320,23 +369,29 @@ impl StorageBackend for CheckedFile {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         if is_header(offset, data.len()) {
             self.flush()?;
+
             let mut sector = [0; SECTOR_BYTES];
             sector[..data.len()].copy_from_slice(data);
             let (data, sum) = sector.split_at_mut(SECTOR_BYTES - CHECKSUM_BYTES);
             sum.copy_from_slice(&checksum(0, data));
             self.file.write_all_at(&sector, 0)?;
-            // Another thread may have found damage meanwhile.
-            return match self.found.get() {
+
+            // Another thread may have found damage meanwhile. Restore its mark, which this write
+            // may have overwritten.
+            return match self.first_damage.get() {
                 Some(_) => self.mark_damaged(),
                 None => Ok(()),
             };
         }
-        let mut blocks = blocks(offset, data.len())?.zip(data.chunks_exact(BLOCK_BYTES));
-        blocks.try_for_each(|(block, data)| self.write_block(block, data))
+
+        covered_blocks(offset, data.len())?
+            .zip(data.chunks_exact(BLOCK_BYTES))
+            .try_for_each(|(block, data)| self.write_block(block, data))
     }
 }
 
-/// redb reads and writes its header, or the beginning of it, by itself.
+/// Returns whether an access is to the header or its beginning, which redb reads and writes
+/// separately from all blocks.
 fn is_header(offset: u64, length: usize) -> bool {
     offset == 0 && length <= SECTOR_BYTES - CHECKSUM_BYTES
 }
@@ -346,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_length_comes_back() {
+    fn lengths_and_data_round_trip_and_an_unwritten_block_is_damage() {
         let dir = tempfile::tempdir().unwrap();
         let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
         let block = BLOCK_BYTES as u64;
@@ -364,11 +419,11 @@ mod tests {
         let mut read = [0; 6];
         file.read(0, &mut read).unwrap();
         assert_eq!(read, *b"header");
-        assert!(file.found.get().is_none());
+        assert!(file.first_damage.get().is_none());
         // A block that was never written is not one of zeros.
         let mut read = vec![0; BLOCK_BYTES];
         assert!(file.read(7 * block, &mut read).is_err());
-        assert!(file.found.get().is_some());
+        assert!(file.first_damage.get().is_some());
         assert!(file.read(0, &mut [0; 6]).is_err(), "the header is gone");
     }
 
@@ -379,7 +434,7 @@ mod tests {
         let is_written = |byte| {
             file.write_block(1, &[byte; BLOCK_BYTES]).unwrap();
             let is_queued = !file.unwritten.read().is_empty();
-            file.write_out(&file.writer.lock()).unwrap();
+            file.write_pending_blocks(&file.writer.lock()).unwrap();
             is_queued
         };
         file.set_len(2 * BLOCK_BYTES as u64).unwrap();

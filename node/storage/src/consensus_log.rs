@@ -1,14 +1,17 @@
 //! The log of consensus: the votes, proposals and locks that a validator must not forget.
 //!
-//! A thin layer over [`record_log`](super::record_log): each record carries the epoch and the
-//! height that it belongs to, so that a restart reads back those from its height on, and a test reads
-//! all of them to look for double signs. Records are opaque here. Segments are dropped once all of
-//! their heights lie more than [`KEPT_HEIGHTS`] below the newest. Records hold whole blocks, so a busy chain keeps
-//! fewer heights: those in the last few megabytes, and at least [`MIN_KEPT_HEIGHTS`].
+//! A thin layer over [`record_log`](super::record_log). Records are opaque here, but each carries
+//! its epoch and height, so that a restart can read back those from its height on. A test reads all
+//! of them to look for double signs.
 //!
-//! One record is never dropped: the last that was appended with [`ConsensusLog::append_kept`]. It lies in
-//! the log like any other, and once more in a file of its own (magic, CRC-32C, epoch, height, record),
-//! replaced as a whole by the sync that makes it durable. A seal is such a record.
+//! A segment is dropped once all of its heights lie more than [`KEPT_HEIGHTS`] below the newest.
+//! Records hold whole blocks, so a busy chain keeps fewer heights: those in the last few megabytes,
+//! and at least [`MIN_KEPT_HEIGHTS`].
+//!
+//! One record is never dropped: the *kept record*, which is the last one appended with
+//! [`ConsensusLog::append_kept`]. It lies in the log like any other, and also in a file of its own
+//! (magic, CRC-32C, epoch, height, record). The sync that makes the record durable replaces that
+//! file as a whole. A seal, a validator's promise to stop voting in an epoch, is such a record.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -27,24 +30,28 @@ use super::{
     record_log::{Item, LogError, LogOptions, LogReader, OpenReport, RecordLog, Records, Stretch},
 };
 
-/// Heights below the newest whose records are kept, while blocks are small.
+/// How many heights below the newest keep their records while blocks are small.
 pub const KEPT_HEIGHTS: u64 = 1_000;
-/// Heights below the newest whose records are kept whatever their size. A restart needs one of them, since a block is durable
-/// before the next height begins; the others give back blocks that the block log has lost.
+/// How many heights below the newest keep their records whatever their size. A restart needs only
+/// one height, since a block is durable before the next height begins. The others can restore
+/// blocks that the block log has lost.
 pub const MIN_KEPT_HEIGHTS: u64 = 32;
-/// Newest bytes that are never dropped for their size: [`KEPT_HEIGHTS`] of four validators at rest. It is less than a full
-/// segment, so that two segments are enough.
+/// Within this many bytes at the end of the log, no record is dropped because of its size. They
+/// hold [`KEPT_HEIGHTS`] of an idle chain with four validators. This is less than a full segment,
+/// so that two segments are enough.
 const KEPT_BYTES: u64 = 3 << 20;
-/// Largest record: a block of 8 MiB, the largest that a genesis allows, the epoch record that it carries,
-/// and what stands around it.
+/// The size of the largest record: a block of 8 MiB (the most that a genesis allows), the epoch
+/// record that it carries, and the message around it.
 pub const MAX_CONSENSUS_RECORD_BYTES: usize = 10 << 20;
 const _: () = assert!(
     MAX_CONSENSUS_RECORD_BYTES
         >= MAX_MAX_BLOCK_BYTES as usize + MAX_RECORD_BYTES + RLP_HEAD_BYTES + MAX_MESSAGE_OVERHEAD,
     "the largest block that can be decided fits into a record"
 );
-/// A new segment delays a vote by three syncs, here once in some 30,000 transfers.
+/// Starting a segment delays a vote by three syncs. At this size, that happens once in about 30,000
+/// transfers.
 const SEGMENT_BYTES: u64 = 4 << 20;
+/// The size of the epoch and the height at the start of each record.
 const PREFIX_BYTES: usize = 16;
 /// The file with the record that is never dropped.
 const KEPT_FILE: &str = "kept";
@@ -69,7 +76,7 @@ pub struct ConsensusRecord {
 
 impl ConsensusRecord {
     fn read(mut payload: Vec<u8>) -> Option<Self> {
-        let (epoch, height) = prefix(&payload)?;
+        let (epoch, height) = parse_prefix(&payload)?;
         payload.drain(..PREFIX_BYTES);
         Some(Self {
             epoch,
@@ -79,7 +86,7 @@ impl ConsensusRecord {
     }
 }
 
-fn prefix(payload: &[u8]) -> Option<(Epoch, Height)> {
+fn parse_prefix(payload: &[u8]) -> Option<(Epoch, Height)> {
     let (epoch, rest) = payload.split_first_chunk()?;
     let (height, _) = rest.split_first_chunk()?;
     Some((
@@ -94,17 +101,17 @@ pub struct ConsensusLog {
     log: RecordLog,
     options: LogOptions,
     /// Height of the first record of each segment that has one.
-    first_heights: BTreeMap<u64, Height>,
+    first_height_by_segment: BTreeMap<u64, Height>,
     /// The record that is never dropped.
     kept: Option<ConsensusRecord>,
     kept_path: PathBuf,
     /// Whether the kept record waits for its sync.
-    kept_unsynced: bool,
+    is_kept_unsynced: bool,
 }
 
 impl ConsensusLog {
-    /// Opens or creates the log. Only the newest segment is verified here; the others when they are
-    /// read.
+    /// Opens or creates the log. Only the newest segment is verified here. The others are verified
+    /// when they are read.
     ///
     /// # Errors
     /// When a file operation fails.
@@ -123,23 +130,25 @@ impl ConsensusLog {
 
     fn open_with(dir: &Path, options: LogOptions) -> Result<(Self, OpenReport), LogError> {
         let (segments, _) = LogReader::open(dir, options)?.bounds();
-        let newest = segments.last().copied().unwrap_or(0);
-        let (log, mut report) = RecordLog::open(dir, options, newest, &mut |_| {})?;
+        let newest_segment = segments.last().copied().unwrap_or(0);
+        let (log, mut report) = RecordLog::open(dir, options, newest_segment, &mut |_| {})?;
+
         let reader = log.reader();
-        let mut first_heights = BTreeMap::new();
+        let mut first_height_by_segment = BTreeMap::new();
         for segment in reader.bounds().0 {
             if let Some(height) = first_height(&reader, segment)? {
-                first_heights.insert(segment, height);
+                first_height_by_segment.insert(segment, height);
             }
         }
+
         let kept_path = dir.join(KEPT_FILE);
         let log = Self {
             log,
             options,
-            first_heights,
+            first_height_by_segment,
             kept: read_kept(&kept_path, &mut report)?,
             kept_path,
-            kept_unsynced: false,
+            is_kept_unsynced: false,
         };
         Ok((log, report))
     }
@@ -149,10 +158,14 @@ impl ConsensusLog {
     /// # Errors
     /// See [`RecordLog::append`].
     pub fn append(&mut self, epoch: Epoch, height: Height, bytes: &[u8]) -> Result<(), LogError> {
-        let (epoch, number) = (epoch.0.to_le_bytes(), height.0.to_le_bytes());
-        self.log.append_buffered(&[&epoch, &number, bytes])?;
+        let epoch_bytes = epoch.0.to_le_bytes();
+        let height_bytes = height.0.to_le_bytes();
+        self.log
+            .append_buffered(&[&epoch_bytes, &height_bytes, bytes])?;
+
+        // Prune only when this record is the first of its segment.
         let segment = self.log.segment();
-        if let Entry::Vacant(first) = self.first_heights.entry(segment) {
+        if let Entry::Vacant(first) = self.first_height_by_segment.entry(segment) {
             first.insert(height);
             self.drop_old(height)?;
         }
@@ -171,7 +184,7 @@ impl ConsensusLog {
         bytes: &[u8],
     ) -> Result<(), LogError> {
         self.append(epoch, height, bytes)?;
-        self.kept_unsynced = true;
+        self.is_kept_unsynced = true;
         self.kept = Some(ConsensusRecord {
             epoch,
             height,
@@ -180,12 +193,12 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// The record that is never dropped.
+    /// Returns the record that is never dropped.
     pub fn kept(&self) -> Option<&ConsensusRecord> {
         self.kept.as_ref()
     }
 
-    /// Whether that record was written, and cannot be read.
+    /// Returns whether a kept record was written, but cannot be read.
     pub fn has_lost_kept(&self) -> bool {
         self.kept.is_none() && self.kept_path.exists()
     }
@@ -196,7 +209,10 @@ impl ConsensusLog {
     /// Every error is final: the process must end.
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.log.sync()?;
-        if let Some(kept) = self.kept.as_ref().filter(|_| self.kept_unsynced) {
+
+        if self.is_kept_unsynced
+            && let Some(kept) = &self.kept
+        {
             let payload = [
                 &kept.epoch.0.to_le_bytes(),
                 &kept.height.0.to_le_bytes(),
@@ -206,51 +222,55 @@ impl ConsensusLog {
             let crc = crc32c::crc32c(&payload).to_le_bytes();
             let file = [KEPT_MAGIC, &crc, &payload].concat();
             write_atomic(&self.kept_path, &file)?;
-            self.kept_unsynced = false;
+            self.is_kept_unsynced = false;
         }
         Ok(())
     }
 
-    /// Returns the records of `height` and above, in order: what a restart reads. `None` stands for an unreadable stretch that may
-    /// have held such records.
+    /// Returns the records of `height` and above, in order, as a restart needs them. `None` stands
+    /// for an unreadable part of the log that may have held such records.
     ///
     /// # Errors
     /// When a file operation fails.
     pub fn records_from(&self, height: Height) -> Result<Vec<Option<ConsensusRecord>>, LogError> {
         // Heights only grow along the log, so the first segment of interest is the last one that
         // begins below `height`.
-        let from = self
-            .first_heights
+        let start_segment = self
+            .first_height_by_segment
             .iter()
             .filter(|(_, first)| **first < height)
             .map(|(segment, _)| *segment)
             .next_back()
             .unwrap_or(0);
         let reader = self.log.reader();
-        let mut found = Vec::new();
-        // The first segments were dropped, or deleted.
-        if reader.bounds().0.first().is_some_and(|first| *first > from) {
-            found.push(None);
+        let mut records = Vec::new();
+
+        // The segments at the start may have been pruned or deleted, and their records are unknown.
+        let (segments, _) = reader.bounds();
+        if segments.first().is_some_and(|first| *first > start_segment) {
+            records.push(None);
         }
-        for record in ConsensusRecords(reader.records(from)) {
+
+        for record in ConsensusRecords(reader.records(start_segment)) {
             match record {
                 Ok(record) if record.height < height => {
-                    while found.pop_if(|last| last.is_none()).is_some() {}
+                    // Heights only grow, so the gaps just before this record hid nothing wanted.
+                    while records.pop_if(|last| last.is_none()).is_some() {}
                 }
-                Ok(record) => found.push(Some(record)),
-                Err(LogError::Damaged { .. }) => found.push(None),
+                Ok(record) => records.push(Some(record)),
+                Err(LogError::Damaged { .. }) => records.push(None),
                 Err(error) => return Err(error),
             }
         }
-        Ok(found)
+        Ok(records)
     }
 
-    /// All records that are still kept, oldest first.
+    /// Returns all records that are still in the log, oldest first.
     pub fn all(&self) -> ConsensusRecords {
         ConsensusRecords(self.log.reader().records(0))
     }
 
-    /// All records in a directory, without locking or changing anything. A log that is being
+    /// Reads all records in a directory, without locking or changing anything. A log that is being
     /// written may seem damaged at its end.
     ///
     /// # Errors
@@ -259,46 +279,52 @@ impl ConsensusLog {
         Ok(ConsensusRecords(LogReader::open(dir, OPTIONS)?.records(0)))
     }
 
-    /// Bytes on disk.
+    /// Returns the size of the log on disk.
     pub fn total_bytes(&self) -> u64 {
         self.log.reader().total_bytes()
     }
 
+    /// Drops the segments whose records are all too far below the `newest` height.
     fn drop_old(&mut self, newest: Height) -> Result<(), LogError> {
         let end = self.log.end();
         let keep_from = |segment: u64| {
-            let heights = match end.saturating_sub(segment) {
-                KEPT_BYTES.. => MIN_KEPT_HEIGHTS,
-                _ => KEPT_HEIGHTS,
+            let bytes_to_end = end.saturating_sub(segment);
+            let kept_heights = if bytes_to_end >= KEPT_BYTES {
+                MIN_KEPT_HEIGHTS
+            } else {
+                KEPT_HEIGHTS
             };
-            Height(newest.0.saturating_sub(heights))
+            Height(newest.0.saturating_sub(kept_heights))
         };
-        // All heights of a segment are at or below the first one of the next.
+
+        // No height in a segment exceeds the first height of the next. So if a segment starts with
+        // a height that need not be kept, all segments before it can be dropped.
         let droppable = self
-            .first_heights
+            .first_height_by_segment
             .iter()
             .filter(|(segment, first)| **first < keep_from(**segment))
             .map(|(segment, _)| *segment)
             .next_back();
         if let Some(boundary) = droppable {
             self.log.drop_below(boundary)?;
-            self.first_heights = self.first_heights.split_off(&boundary);
+            self.first_height_by_segment = self.first_height_by_segment.split_off(&boundary);
         }
         Ok(())
     }
 
-    /// Sizes in use.
+    /// Returns the options with which the log was opened.
     pub fn options(&self) -> LogOptions {
         self.options
     }
 }
 
-/// Reads the kept record; damage to it goes into the report.
+/// Reads the kept record. If it is damaged, adds that to the report and returns `None`.
 fn read_kept(path: &Path, report: &mut OpenReport) -> Result<Option<ConsensusRecord>, LogError> {
-    let max = (MAX_CONSENSUS_RECORD_BYTES + PREFIX_BYTES) as u64 + 64;
-    let Some(file) = read_if_there(path, max)? else {
+    let max_file_bytes = (MAX_CONSENSUS_RECORD_BYTES + PREFIX_BYTES) as u64 + 64;
+    let Some(file) = read_if_there(path, max_file_bytes)? else {
         return Ok(None);
     };
+
     let kept = file
         .strip_prefix(KEPT_MAGIC)
         .and_then(|rest| rest.split_first_chunk::<4>())
@@ -314,10 +340,11 @@ fn read_kept(path: &Path, report: &mut OpenReport) -> Result<Option<ConsensusRec
     Ok(kept)
 }
 
+/// Returns the height of the first readable record from the start of a segment on.
 fn first_height(reader: &LogReader, segment: u64) -> Result<Option<Height>, LogError> {
     for item in reader.records(segment) {
         if let Item::Record(record) = item? {
-            return Ok(prefix(&record.payload).map(|(_, height)| height));
+            return Ok(parse_prefix(&record.payload).map(|(_, height)| height));
         }
     }
     Ok(None)
@@ -380,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_a_height_come_back_in_order() {
+    fn records_of_a_height_are_read_back_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path());
         for height in 1..=50u64 {
@@ -513,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_no_silence() {
+    fn a_damaged_record_is_reported_as_a_gap() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path());
         for height in 1..=3u64 {

@@ -1,13 +1,15 @@
 //! Genesis documents that are larger than memory, up to [`MAX_DOCUMENT_BYTES`].
 //!
-//! A document is read as a stream. What it holds beside its accounts stays in memory; the accounts are sorted on disk,
-//! where they are many, in two orders:
+//! A document is read as a stream. Everything but its accounts stays in memory. The accounts are
+//! sorted, on disk if they are many, in two orders:
 //!
 //! - as text by name, which is the canonical form whose hash identifies the chain;
-//! - by the keys of the state's tries, from which the state root follows, and the state store is written.
+//! - by the keys of the state's tries, to compute the state root and write the state store.
 //!
-//! The result is the same as that of [`GenesisDocument::parse`] and [`ChainSpec::from_document`](axolotl_ledger::ChainSpec::from_document),
-//! which hold the whole document, for every document but one that names a field twice: that is refused here.
+//! The result is the same as that of [`GenesisDocument::parse`] and
+//! [`ChainSpec::from_document`](axolotl_ledger::ChainSpec::from_document), which hold the whole
+//! document in memory. The one exception is a document that names a field twice, which this module
+//! refuses.
 
 mod accounts;
 mod canonical;
@@ -45,30 +47,30 @@ pub use axolotl_large_genesis::{Funds, GenesisSummary, SummaryFault};
 
 pub use self::template::{has_validators, is_large, read_large_template};
 
-/// Largest genesis document, bytes: some fifty million accounts.
+/// The size of the largest genesis document: about fifty million accounts.
 pub const MAX_DOCUMENT_BYTES: u64 = 4 << 30;
-/// Largest part of a document that is held in memory, bytes of text: an account without its storage, a slot, or a field
-/// beside `alloc`. Contracts have at most 48 KiB of text each.
+/// The maximum length of the text of an entry, which is held in memory: an account without its
+/// storage, a slot, or a field other than `alloc`. A contract has at most 48 KiB of text.
 pub const MAX_ENTRY_BYTES: u64 = 2 << 20;
 
-/// Memory of the accounts and slots that are written to the store at once, bytes.
+/// The memory for one batch of accounts and slots that is written to the store.
 const BATCH_BYTES: usize = 16 << 20;
-/// Note in a store that holds a part of the genesis.
+/// The progress marker of a store that holds only a part of the genesis state.
 const PROGRESS: &[u8] = b"genesis";
 
-/// A genesis document without its accounts, and what follows from them.
+/// A genesis document without its accounts, and the values that are derived from the accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisHead {
-    /// The document without `alloc`; its hash is that of the whole.
+    /// The document without `alloc`. Its hash is that of the whole document.
     pub document: GenesisDocument,
     /// Root of the state of block 0.
     pub state_root: B256,
-    /// Its accounts.
+    /// Totals of the accounts that have a balance in block 0.
     pub funds: Funds,
-    /// The text up to the end of the accounts, from which a [`GenesisSummary`] is made; `None` where an earlier release read the
-    /// document.
+    /// The hashed text up to the end of the accounts, from which a [`GenesisSummary`] is made.
+    /// `None` if an earlier release read the document.
     pub(crate) accounts: Option<HashedPrefix>,
-    /// The file when it was read.
+    /// The size and modification time of the file when it was read.
     pub(crate) stamp: Stamp,
 }
 
@@ -87,23 +89,23 @@ impl GenesisHead {
         })
     }
 
-    /// Returns the summary; `None` for a document that an earlier release has read, or with fields that come before
-    /// the accounts.
+    /// Returns the summary, or `None` if an earlier release read the document, or if the document
+    /// has fields that come before the accounts.
     pub fn summary(&self) -> Option<GenesisSummary> {
         let accounts = self.accounts.clone()?;
         GenesisSummary::new(&self.document, self.state_root, self.funds, accounts)
     }
 
-    /// Returns whether the file has not changed since this was read from it.
+    /// Returns whether the file is unchanged since this head was read from it.
     ///
     /// # Errors
-    /// When it is not there.
+    /// When the file does not exist.
     pub fn is_of(&self, path: &Path) -> Result<bool, FileError> {
         Ok(Stamp::of(path)? == self.stamp)
     }
 }
 
-/// Size and time of the last change of a file, from which a change is noticed without reading it.
+/// The size and modification time of a file, which reveal a change without reading the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     bytes: u64,
@@ -114,16 +116,16 @@ pub(crate) struct Stamp {
 impl Stamp {
     /// Returns the stamp of a file.
     pub(crate) fn of(path: &Path) -> Result<Self, FileError> {
-        let found = fs::metadata(path).at("look at", path)?;
+        let metadata = fs::metadata(path).at("look at", path)?;
         Ok(Self {
-            bytes: found.len(),
-            seconds: found.mtime(),
-            nanoseconds: found.mtime_nsec(),
+            bytes: metadata.len(),
+            seconds: metadata.mtime(),
+            nanoseconds: metadata.mtime_nsec(),
         })
     }
 }
 
-/// Why a file is no genesis document.
+/// Why a file is not a valid genesis document.
 #[derive(Debug, thiserror::Error)]
 #[error("genesis {}: {why}", path.display())]
 pub struct GenesisFileError {
@@ -142,7 +144,7 @@ pub enum GenesisFileFault {
         /// The last line.
         line: usize,
     },
-    /// The text is no JSON, or an account has a fault.
+    /// The text is not JSON, or an account is invalid.
     #[error(
         "line {line}: {detail}; correct the document, or write one with `axolotl genesis make`"
     )]
@@ -160,7 +162,7 @@ pub enum GenesisFileFault {
         /// The line where reading ended.
         line: usize,
     },
-    /// An account or slot has a fault that shows beside the others only.
+    /// An account or slot has a fault that shows only together with other entries.
     #[error("{field}: {why}; correct the document")]
     Field {
         /// Path of the field.
@@ -171,13 +173,14 @@ pub enum GenesisFileFault {
     /// The chain id or the `axolotl` object is missing or wrong.
     #[error(transparent)]
     Document(#[from] GenesisError),
-    /// No new chain may have the fields beside the accounts.
+    /// The fields other than the accounts are not allowed for a new chain.
     #[error(transparent)]
     Fields(#[from] axolotl_ledger::GenesisError),
-    /// The fields beside the accounts are not those of a template.
+    /// The fields other than the accounts do not form a valid template.
     #[error(transparent)]
     Template(Box<TemplateError>),
-    /// An account of a large template has a field that would be published with the genesis, and have no effect.
+    /// An account of a large template has a field that would be published with the genesis, but
+    /// have no effect.
     #[error(
         "`{}` is not a field of an account; remove it, or write the template with `axolotl genesis import`",
         field.escape_debug()
@@ -189,7 +192,7 @@ pub enum GenesisFileFault {
     /// The document is too large.
     #[error("it has {0} bytes, at most {MAX_DOCUMENT_BYTES} are read; leave out accounts")]
     TooLarge(u64),
-    /// A file failed.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The state store failed.
@@ -210,19 +213,20 @@ impl From<StoreError> for GenesisFileFault {
     }
 }
 
-/// Reads and checks the genesis of an existing chain. Files for sorting go to the directory `scratch`, and need up to three times
-/// the size of the document.
+/// Reads and checks the genesis of an existing chain. Temporary files for sorting go to the
+/// directory `scratch`, and need up to three times the size of the document.
 ///
 /// # Errors
-/// When it is no genesis, or the disk fails. Fields beside `alloc` and `axolotl` are checked by
-/// [`ChainSpec::with_state_root`](axolotl_ledger::ChainSpec::with_state_root).
+/// When the file is not a genesis, or the disk fails. Fields other than `alloc` and `axolotl` are
+/// checked by [`ChainSpec::with_state_root`](axolotl_ledger::ChainSpec::with_state_root).
 pub fn read_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisFileError> {
     read_with(path, &|| Sorter::new(scratch))
         .or_else(|why| legacy::read(path, why)?.head())
         .map_err(|why| at(path, why))
 }
 
-/// As [`read_genesis`], for a new chain: checks all fields, and refuses what only release 0.1 accepted.
+/// Reads a genesis like [`read_genesis`], but for a new chain: checks all fields, and refuses what
+/// only release 0.1 accepted.
 ///
 /// # Errors
 /// When no chain may start from it, or the disk fails.
@@ -232,8 +236,8 @@ pub fn read_new_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, Gene
     Ok(head)
 }
 
-/// Writes the state of a document to an empty store, and returns its root. Until the store has a checkpoint,
-/// [`StateStore::copy_progress`] shows that it was written to.
+/// Writes the state of a document to an empty store, and returns the state root. Until the store
+/// has a checkpoint, [`StateStore::copy_progress`] shows that it was written to.
 ///
 /// # Errors
 /// See [`read_genesis`].
@@ -246,13 +250,14 @@ pub fn load_genesis(
         if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
             return genesis.store(store);
         }
-        let read = parse::parse(open(path)?, Sorter::new(scratch), None)?;
-        store_state(read.accounts, store)
+
+        let parsed = parse::parse(open(path)?, Sorter::new(scratch), None)?;
+        store_state(parsed.accounts, store)
     };
     load().map_err(|why| at(path, why))
 }
 
-/// As [`load_genesis`]. Returns the addresses and slots of the document, too.
+/// Loads a genesis like [`load_genesis`], and also returns the document's addresses and slots.
 ///
 /// # Errors
 /// See [`read_genesis`].
@@ -265,20 +270,23 @@ pub fn load_with_preimages(
         if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
             return Ok((genesis.store(store)?, genesis.preimages(scratch)?));
         }
+
         let preimages = Some(Preimages::new(scratch));
-        let read = parse::parse_with(open(path)?, Sorter::new(scratch), None, preimages)?;
-        let preimages = read.preimages.expect("they were asked for");
-        Ok((store_state(read.accounts, store)?, preimages))
+        let parsed = parse::parse_with(open(path)?, Sorter::new(scratch), None, preimages)?;
+        let preimages = parsed.preimages.expect("they were asked for");
+        Ok((store_state(parsed.accounts, store)?, preimages))
     };
     load().map_err(|why| at(path, why))
 }
 
+/// Writes the accounts to the store in batches, and returns the state root.
 fn store_state(records: Sorter, store: &StateStore) -> Result<B256, GenesisFileFault> {
     accounts::build(records.sorted()?, BATCH_BYTES, &mut |diff| {
         Ok(store.add_copied(std::slice::from_ref(diff), PROGRESS)?)
     })
 }
 
+/// Adds the path of the document to a fault.
 fn at(path: &Path, why: GenesisFileFault) -> GenesisFileError {
     let path = path.to_owned();
     GenesisFileError { path, why }
@@ -293,17 +301,25 @@ fn open(path: &Path) -> Result<impl Read, GenesisFileFault> {
     Ok(axolotl_userfile::decoded(file))
 }
 
-fn read_with(path: &Path, sorter: &dyn Fn() -> Sorter) -> Result<GenesisHead, GenesisFileFault> {
+/// Reads a document as a stream, and computes its hash and state root.
+fn read_with(
+    path: &Path,
+    new_sorter: &dyn Fn() -> Sorter,
+) -> Result<GenesisHead, GenesisFileFault> {
     let stamp = Stamp::of(path)?;
-    let read = parse::parse(open(path)?, sorter(), Some(sorter()))?;
-    let (value, accounts, hash) = canonical::hash(read.fields, read.texts)?;
+    let parsed = parse::parse(open(path)?, new_sorter(), Some(new_sorter()))?;
+
+    let (value, accounts_prefix, hash) = canonical::hash(parsed.fields, parsed.texts)?;
     let document = GenesisDocument::without_alloc(value, hash)?;
-    let state_root = accounts::build(read.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?;
+
+    // Only the root is needed here, so the state itself is discarded.
+    let state_root = accounts::build(parsed.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?;
+
     Ok(GenesisHead {
         document,
         state_root,
-        funds: read.funds,
-        accounts: Some(accounts),
+        funds: parsed.funds,
+        accounts: Some(accounts_prefix),
         stamp,
     })
 }

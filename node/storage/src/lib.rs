@@ -1,5 +1,6 @@
-//! The storage of a node: data directory, logs and the state store. This package knows nothing of execution and the
-//! rules of the chain; `axolotl-chain` combines block log and state store for the rest of the node.
+//! The storage of a node: data directory, logs and the state store. This package knows nothing of
+//! execution and the rules of the chain; `axolotl-chain` combines block log and state store for the
+//! rest of the node.
 //!
 //! | module | keeps | durable |
 //! |---|---|---|
@@ -9,8 +10,9 @@
 //! | [`block_log`] | blocks, receipts, proofs | after `publish` |
 //! | [`state_store`] | state and indexes at the last checkpoint | derived from the block log |
 //!
-//! The state store can be rebuilt from a complete block log. Without the first blocks it is the only copy of the state: see
-//! [`replaced_state`]. Tools open everything with [`Access::ReadOnly`].
+//! The state store can be rebuilt from a complete block log. If the log lacks the first blocks, the
+//! store is the only copy of the state: see [`replaced_state`]. Tools open everything with
+//! [`Access::ReadOnly`].
 
 mod access;
 pub mod block_log;

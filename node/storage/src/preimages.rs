@@ -8,7 +8,8 @@ use axolotl_ledger::state::{account_key, slot_key};
 
 use crate::sorter::{Record, Sorted, Sorter};
 
-/// Takes addresses and slots in any order, and any number of times.
+/// Collects addresses and slots, the preimages of the state's hashed keys. They may be added in any
+/// order, and more than once.
 #[derive(Debug)]
 pub struct Preimages(Sorter);
 
@@ -41,24 +42,25 @@ impl Preimages {
     /// When the disk fails.
     pub fn sorted(self) -> Result<SortedPreimages, FileError> {
         let mut rest = self.0.sorted()?;
-        let next = rest.next()?;
-        Ok(SortedPreimages { next, rest })
+        let peeked = rest.next()?;
+        Ok(SortedPreimages { peeked, rest })
     }
 }
 
-/// Accounts in the order of their keys, each followed by its slots in the order of theirs; none twice.
+/// Yields accounts in key order, each followed by its slots in key order, without duplicates.
 pub struct SortedPreimages {
-    next: Option<Record>,
+    peeked: Option<Record>,
     rest: Sorted,
 }
 
 impl SortedPreimages {
-    /// Returns key and address of the next account. Skips the slots that were not read.
+    /// Returns the key and address of the next account. Skips any unread slots of the previous one.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn next_account(&mut self) -> Result<Option<(B256, Address)>, FileError> {
-        while let Some((key, address)) = self.next_under(&[])? {
+        while let Some((key, address)) = self.take_with_prefix(&[])? {
+            // A slot has a longer key: its account's key followed by its own.
             if key.len() == B256::len_bytes() {
                 return Ok(Some((
                     B256::from_slice(&key),
@@ -69,22 +71,23 @@ impl SortedPreimages {
         Ok(None)
     }
 
-    /// Returns key and number of the next slot of `account`, which [`Self::next_account`] returned last.
+    /// Returns the key and number of the next slot of `account`, which must be the account that
+    /// [`Self::next_account`] returned last.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn next_slot(&mut self, account: &B256) -> Result<Option<(B256, B256)>, FileError> {
-        let next = self.next_under(account.as_slice())?;
+        let next = self.take_with_prefix(account.as_slice())?;
         Ok(next.map(|(key, slot)| (B256::from_slice(&key[32..]), B256::from_slice(&slot))))
     }
 
-    /// Takes the next record and its repetitions, if its key has this prefix.
-    fn next_under(&mut self, prefix: &[u8]) -> Result<Option<Record>, FileError> {
-        let taken = self.next.take_if(|(key, _)| key.starts_with(prefix));
+    /// Returns the next record if its key starts with `prefix`, and skips its duplicates.
+    fn take_with_prefix(&mut self, prefix: &[u8]) -> Result<Option<Record>, FileError> {
+        let taken = self.peeked.take_if(|(key, _)| key.starts_with(prefix));
         if taken.is_some() {
-            self.next = self.rest.next()?;
-            while self.next == taken {
-                self.next = self.rest.next()?;
+            self.peeked = self.rest.next()?;
+            while self.peeked == taken {
+                self.peeked = self.rest.next()?;
             }
         }
         Ok(taken)

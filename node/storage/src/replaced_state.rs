@@ -1,7 +1,7 @@
 //! State stores that the node cannot use, kept until their successor is complete.
 //!
-//! A store may be the last copy of the state, since the blocks to rebuild it may be pruned or damaged. So it is renamed first and
-//! deleted last.
+//! A store may be the last copy of the state, because the blocks to rebuild it from may be pruned
+//! or damaged. It is therefore only renamed at first, and deleted once its successor is complete.
 
 use std::{
     fs,
@@ -15,14 +15,15 @@ use crate::checked_file::is_plain_redb;
 /// Why a store is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replaced {
-    /// Release 6eadb4c wrote it: plain redb, without checksums, tries, history or a log index.
+    /// Release 6eadb4c wrote the store: plain redb, without checksums, tries, history or a log
+    /// index.
     Legacy,
-    /// It is damaged, or of a newer schema.
+    /// The store is damaged, or has a newer schema.
     Unusable,
 }
 
 impl Replaced {
-    /// Returns where such a predecessor of `store` is kept.
+    /// Returns where `store` is kept after it has been set aside for this reason.
     pub fn path(self, store: &Path) -> PathBuf {
         store.with_extension(match self {
             Self::Legacy => "legacy",
@@ -30,7 +31,8 @@ impl Replaced {
         })
     }
 
-    /// Moves a store aside. If its own predecessor is still kept, the store never became complete, and is deleted instead.
+    /// Moves a store aside. If an earlier store is still kept there, `store` is its successor and
+    /// never became complete, so `store` is deleted instead.
     ///
     /// # Errors
     /// When the file cannot be renamed.
@@ -38,11 +40,12 @@ impl Replaced {
         if self.path(store).exists() {
             return remove_if_there(store).map(drop);
         }
+
         fs::rename(store, self.path(store)).at("rename", store)?;
         store.parent().map_or(Ok(()), sync_dir)
     }
 
-    /// Deletes such a predecessor of a store that is complete.
+    /// Deletes the store that was set aside for this reason. Call this once `store` is complete.
     ///
     /// # Errors
     /// When a file cannot be deleted.
@@ -51,7 +54,7 @@ impl Replaced {
     }
 }
 
-/// Whether a store is a [`Replaced::Legacy`] one.
+/// Returns whether a store has the [`Replaced::Legacy`] format.
 ///
 /// # Errors
 /// When the file cannot be read.

@@ -10,22 +10,25 @@
 //! | `account_history` | keccak(address), height | the account before that block, as in `accounts`; empty: none |
 //! | `storage_history` | keccak(address), keccak(slot), height | the value before that block, as in `storage` |
 //! | `changes` | height | what the block changed: [`Changed`](super::state_store::Changed) |
-//! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | that block and the next ones with such logs |
+//! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | the heights, from that block on, of the blocks with matching logs |
 //! | `transactions` | hash | height, index |
 //! | `transactions_short` | prefix of the hash, height, index | nothing; takes the new entries of `transactions` in the compact format |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
 //! | `blocks` | hash | height |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
 //! | `meta` | `checkpoint` | [`Checkpoint`] |
-//! | `meta` | `first_state` | height of the first checkpoint; absent from stores that earlier releases began |
+//! | `meta` | `first_state` | height of the first checkpoint; absent from stores that earlier releases created |
 //! | `meta` | `addresses_from` | lowest height from which on `addresses` is complete |
 //! | `meta` | `transactions_0` and so on | the last key that was moved from that level to the next |
 //! | `meta` | `copy` | how far the copy of another node's state has come; only before the first checkpoint |
 //!
-//! Leaves, branches, history and the indexes by hash have four smaller levels each, such as `accounts_0` to `accounts_3`, whose
-//! entries are newer. There an empty leaf or branch is a removed one, and history below the first block of `changes` has expired.
+//! The tables of leaves (accounts and slots), branches, history and the indexes by hash each have
+//! four smaller *levels*, such as `accounts_0` to `accounts_3`, which hold newer entries. In those
+//! levels an empty leaf or branch marks a removal, and history below the first block of `changes`
+//! has expired.
 //!
-//! The last key part of a history table is big-endian: the first entry above a height is what stood there at that height.
+//! The height that ends a history key is big-endian, so entries sort by height. The first entry
+//! above a height holds the value at that height.
 
 use std::io;
 
@@ -39,19 +42,22 @@ use redb::TableDefinition;
 
 /// Version of this schema.
 pub(super) const SCHEMA_VERSION: u32 = 9;
-/// The version that is converted when it is opened. It has only the last table of each index by hash.
+/// The old version that is converted when a store is opened. It has only the last level of each
+/// index by hash.
 pub(super) const CONVERTED_VERSION: u32 = 8;
 
-/// The version of a store whose state or history has entries outside the last level. Release 0.4 would overlook them, so it must
-/// rebuild such a store. It still opens a smaller one.
+/// The version of a store whose state or history has entries outside the last level. Release 0.4
+/// would overlook those entries, so this version makes it rebuild the store. It can still open a
+/// smaller store, which has no such entries.
 pub(super) const LEVELED_VERSION: u32 = 10;
 
-/// The version of a store with `transactions_short`, which release 0.5 would overlook. It may have levels too.
+/// The version of a store with `transactions_short`, which release 0.5 would overlook. It may have
+/// levels too.
 pub(super) const COMPACT_VERSION: u32 = 11;
 
-/// Tables of a map whose keys are hashes.
+/// The number of tables, or levels, that make up a map whose keys are hashes.
 pub(super) const LEVELS: usize = 5;
-/// Those tables, from the smallest to the largest.
+/// The levels of one map, from the smallest to the largest.
 pub(super) type Levels<K, V> = [TableDefinition<'static, K, V>; LEVELS];
 
 macro_rules! levels {
@@ -74,13 +80,15 @@ pub(super) const ACCOUNT_HISTORY: Levels<&[u8; 40], &[u8]> = levels!("account_hi
 pub(super) const STORAGE_HISTORY: Levels<&[u8; 72], &[u8]> = levels!("storage_history");
 pub(super) const TRANSACTIONS: Levels<&[u8; 32], (u64, u32)> = levels!("transactions");
 pub(super) const SHORT_TRANSACTIONS: Levels<&[u8; 14], ()> = levels!("transactions_short");
-/// By the whole hash: a repair learns from it which block was lost, when no block is left to compare with.
+/// Keyed by the full hash, not by a prefix: a repair learns from this index which block was lost,
+/// when no block is left to compare with.
 pub(super) const BLOCKS: Levels<&[u8; 32], u64> = levels!("blocks");
 pub(super) const CODE: TableDefinition<'_, &[u8; 32], &[u8]> = TableDefinition::new("code");
 pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("changes");
 pub(super) const LOGS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("logs");
 pub(super) const EPOCHS: TableDefinition<'_, u64, ()> = TableDefinition::new("epochs");
-/// Only where the node keeps the index by address: another version of the store need not know it.
+/// Exists only if the node keeps the index by address, so other versions of the store need not know
+/// this table.
 pub(super) const ADDRESSES: TableDefinition<'_, &[u8; 32], ()> = TableDefinition::new("addresses");
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const CHECKPOINT: &str = "checkpoint";
@@ -101,7 +109,7 @@ pub struct Checkpoint {
     pub log_position: u64,
     /// Validators of the newest epochs; the last one governs the next block.
     pub validator_sets: ValidatorSets,
-    /// Whether the last one begins above this block.
+    /// Whether the last epoch of `validator_sets` starts at the next block.
     pub newest_epoch_starts_at_next_block: bool,
     /// The recovery or forced record that the next block must carry.
     pub record_due_in_next_block: Option<SignedRecord>,
@@ -109,8 +117,9 @@ pub struct Checkpoint {
     pub authority_generation: u64,
 }
 
+/// The form in which a [`Checkpoint`] is stored.
 #[derive(BorshSerialize, BorshDeserialize)]
-struct Stored {
+struct StoredCheckpoint {
     version: u32,
     genesis: Hash,
     hash: Hash,
@@ -140,7 +149,7 @@ pub enum CheckpointFault {
 }
 
 impl Checkpoint {
-    /// Height of the block.
+    /// Returns the height of the block.
     pub fn height(&self) -> u64 {
         self.header.number
     }
@@ -151,7 +160,7 @@ impl Checkpoint {
     }
 
     pub(super) fn encode_as(&self, version: u32) -> Vec<u8> {
-        let stored = Stored {
+        let stored = StoredCheckpoint {
             version,
             genesis: Hash(self.genesis.0),
             hash: Hash(self.hash.0),
@@ -170,14 +179,16 @@ impl Checkpoint {
     /// # Errors
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CheckpointFault> {
-        let stored = Stored::try_from_slice(bytes)?;
+        let stored = StoredCheckpoint::try_from_slice(bytes)?;
         if !(CONVERTED_VERSION..=COMPACT_VERSION).contains(&stored.version) {
             return Err(CheckpointFault::Version(stored.version));
         }
+
         let header = Header::decode(&mut &stored.header[..])?;
         if header.hash_slow().0 != stored.hash.0 {
             return Err(CheckpointFault::HeaderHash);
         }
+
         Ok(Self {
             genesis: B256::from(stored.genesis.0),
             hash: B256::from(stored.hash.0),
@@ -191,7 +202,7 @@ impl Checkpoint {
     }
 }
 
-/// An account in its short form; empty where there is none.
+/// Encodes an account in its short form. A missing account is encoded as no bytes.
 pub(super) fn encode_account(account: Option<&Account>) -> Vec<u8> {
     account.map(Account::encode).unwrap_or_default()
 }
@@ -203,7 +214,7 @@ pub(super) fn read_account(bytes: &[u8]) -> Result<Option<Account>, StateError> 
         .transpose()
 }
 
-/// Key of a slot.
+/// Returns the key of a slot in the table `storage`.
 pub(super) fn slot_key(account: &B256, slot: &B256) -> [u8; 64] {
     let mut key = [0; 64];
     key[..32].copy_from_slice(&account.0);
@@ -211,7 +222,7 @@ pub(super) fn slot_key(account: &B256, slot: &B256) -> [u8; 64] {
     key
 }
 
-/// A slot's value without leading zeros.
+/// Encodes a slot's value big-endian, without leading zeros.
 pub(super) fn trimmed(value: &U256) -> Vec<u8> {
     value.to_be_bytes_trimmed_vec()
 }

@@ -1,6 +1,8 @@
-//! Sorts more records than fit into memory: sorted runs go to a file, and are merged while they are read.
+//! An external merge sort, for more records than fit into memory. Sorted batches, called *runs*, go
+//! to a file, and are merged while they are read.
 //!
-//! A small number of records never touches the disk. The file has no name: it is gone when the process ends.
+//! A small number of records never touches the disk. The file has no name: it is gone when the
+//! process ends.
 
 use std::{
     cmp::Reverse,
@@ -15,55 +17,56 @@ use std::{
 
 use axolotl_files::{At, FileError};
 
-/// Memory for records that are in no run yet, and then for the buffers from which the runs are read. Two sorters with their
-/// indices, and a batch of the state store, stay below 64 MiB.
+/// The memory for buffered records, and later for the buffers through which the runs are read. Two
+/// sorters with their indices, and a batch of the state store, stay below 64 MiB.
 const RUN_BYTES: usize = 12 << 20;
-/// Least that is read of a run at once: some 3,000 runs, 36 GiB of records, share [`RUN_BYTES`].
+/// The smallest read buffer of a run. At this size some 3,000 runs, or 36 GiB of records, share
+/// [`RUN_BYTES`].
 const MIN_READ_BYTES: usize = 4 << 10;
-/// Most that is read of a run at once.
+/// The largest read buffer of a run.
 const MAX_READ_BYTES: usize = 64 << 10;
 
-/// A key and what belongs to it.
+/// A key and its value.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// Takes records in any order.
+/// Collects records in any order, to return them sorted by key.
 #[derive(Debug)]
 pub struct Sorter {
     directory: PathBuf,
     run_bytes: usize,
-    /// The records that are in no run yet.
+    /// The keys and values that have not been written to a run yet.
     records: Vec<u8>,
-    /// Where they lie.
-    places: Vec<RecordSpan>,
+    /// Where each record lies in `records`.
+    spans: Vec<RecordSpan>,
     /// The runs, one after the other.
     file: Option<Arc<File>>,
-    /// Where each run ends.
-    ends: Vec<u64>,
+    /// The offset in `file` at which each run ends.
+    run_ends: Vec<u64>,
 }
 
-/// A record in memory: from `start` on the key, from `value` to `end` the value.
+/// The offsets of a record in the sorter's buffer. Its key ends where its value starts.
 #[derive(Clone, Copy, Debug)]
 struct RecordSpan {
-    start: usize,
-    value: usize,
+    key_start: usize,
+    value_start: usize,
     end: usize,
 }
 
 impl Sorter {
-    /// Returns an empty one. Runs go to a file in the directory.
+    /// Creates an empty sorter that writes its runs to a file in `directory`.
     pub fn new(directory: &Path) -> Self {
         Self::with_runs(directory, RUN_BYTES)
     }
 
-    /// Returns one with runs of another size.
+    /// Creates an empty sorter whose runs have about `run_bytes` bytes.
     pub(crate) fn with_runs(directory: &Path, run_bytes: usize) -> Self {
         Self {
             directory: directory.to_owned(),
             run_bytes,
             records: Vec::new(),
-            places: Vec::new(),
+            spans: Vec::new(),
             file: None,
-            ends: Vec::new(),
+            run_ends: Vec::new(),
         }
     }
 
@@ -74,43 +77,47 @@ impl Sorter {
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
         let start = self.records.len();
         let length = key.len() + value.len();
-        let taken = start + length + self.places.len() * size_of::<RecordSpan>();
-        if !self.places.is_empty() && taken > self.run_bytes {
+        let needed_bytes = start + length + self.spans.len() * size_of::<RecordSpan>();
+        if !self.spans.is_empty() && needed_bytes > self.run_bytes {
             self.write_run()?;
             return self.push(key, value);
         }
+
         self.records.extend_from_slice(key);
         self.records.extend_from_slice(value);
-        self.places.push(RecordSpan {
-            start,
-            value: start + key.len(),
+        self.spans.push(RecordSpan {
+            key_start: start,
+            value_start: start + key.len(),
             end: start + length,
         });
         Ok(())
     }
 
-    /// Returns the records in the order of their keys; those with equal keys as they were added.
+    /// Returns the records in key order. Records with equal keys keep the order in which they were
+    /// added.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn sorted(mut self) -> Result<Sorted, FileError> {
-        let path = self.directory.clone();
+        let directory = self.directory.clone();
         let mut runs: Vec<Box<dyn BufRead>> = Vec::new();
         if self.file.is_none() {
             let mut run = Vec::new();
-            self.write_to(&mut run).at("sort in", &path)?;
+            self.drain_sorted_to(&mut run).at("sort in", &directory)?;
             runs.push(Box::new(Cursor::new(run)));
         } else {
             self.write_run()?;
         }
+
+        // Free the record buffer, because the read buffers take over its share of memory.
         drop(mem::take(&mut self.records));
-        drop(mem::take(&mut self.places));
+        drop(mem::take(&mut self.spans));
         if let Some(file) = &self.file {
-            let capacity = self.run_bytes / self.ends.len().max(1);
+            let capacity = self.run_bytes / self.run_ends.len().max(1);
             let capacity = capacity.clamp(MIN_READ_BYTES, MAX_READ_BYTES);
             let mut position = 0;
-            for end in &self.ends {
-                let run = Run {
+            for end in &self.run_ends {
+                let run = RunReader {
                     file: Arc::clone(file),
                     position,
                     end: *end,
@@ -119,18 +126,19 @@ impl Sorter {
                 position = *end;
             }
         }
+
         let mut sorted = Sorted {
-            path,
+            directory,
             runs,
-            next: BinaryHeap::new(),
+            run_heads: BinaryHeap::new(),
         };
         for run in 0..sorted.runs.len() {
-            sorted.read(run)?;
+            sorted.advance_run(run)?;
         }
         Ok(sorted)
     }
 
-    /// Moves the records in memory to the file.
+    /// Moves the buffered records to the file, as one sorted run.
     fn write_run(&mut self) -> Result<(), FileError> {
         let file = match &self.file {
             Some(file) => Arc::clone(file),
@@ -139,28 +147,32 @@ impl Sorter {
                 Arc::clone(self.file.insert(file))
             }
         };
+
         let directory = self.directory.clone();
         let mut out = BufWriter::with_capacity(MAX_READ_BYTES, &*file);
-        self.write_to(&mut out)
+        self.drain_sorted_to(&mut out)
             .and_then(|()| out.flush())
             .at("write a file for sorting in", &directory)?;
         drop(out);
+
         let end = file.metadata().at("stat a file in", &directory)?.len();
-        self.ends.push(end);
+        self.run_ends.push(end);
         Ok(())
     }
 
-    /// Writes the records in memory in the order of their keys, and forgets them.
-    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+    /// Writes the buffered records in key order, and empties the buffer.
+    fn drain_sorted_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let records = &self.records;
-        let key = |place: &RecordSpan| &records[place.start..place.value];
-        self.places.sort_by(|a, b| key(a).cmp(key(b)));
-        for RecordSpan { start, value, end } in &self.places {
-            out.write_all(&(value - start).to_le_bytes())?;
-            out.write_all(&(end - value).to_le_bytes())?;
-            out.write_all(&records[*start..*end])?;
+        let key = |span: &RecordSpan| &records[span.key_start..span.value_start];
+        self.spans.sort_by(|a, b| key(a).cmp(key(b)));
+
+        // On disk, a record is the length of its key, the length of its value, and then both.
+        for span in &self.spans {
+            out.write_all(&(span.value_start - span.key_start).to_le_bytes())?;
+            out.write_all(&(span.end - span.value_start).to_le_bytes())?;
+            out.write_all(&records[span.key_start..span.end])?;
         }
-        self.places.clear();
+        self.spans.clear();
         self.records.clear();
         Ok(())
     }
@@ -175,38 +187,39 @@ fn nameless_file(directory: &Path) -> Result<File, FileError> {
     Ok(file.at("create a file in", directory)?.into_file())
 }
 
-/// One run in the file.
-struct Run {
+/// Reads one run from the file that all runs share.
+struct RunReader {
     file: Arc<File>,
     position: u64,
     end: u64,
 }
 
-impl Read for Run {
+impl Read for RunReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-        let most = left.min(buffer.len());
-        let read = self.file.read_at(&mut buffer[..most], self.position)?;
-        self.position += read as u64;
-        Ok(read)
+        let remaining_bytes = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
+        let max_bytes = remaining_bytes.min(buffer.len());
+        let bytes_read = self.file.read_at(&mut buffer[..max_bytes], self.position)?;
+        self.position += bytes_read as u64;
+        Ok(bytes_read)
     }
 }
 
 /// Records in the order of their keys.
 pub struct Sorted {
-    path: PathBuf,
+    directory: PathBuf,
     runs: Vec<Box<dyn BufRead>>,
-    /// The next record of each run: key, number of the run, value.
-    next: BinaryHeap<Reverse<Next>>,
+    /// The next record of each run, with the lowest key on top.
+    run_heads: BinaryHeap<Reverse<RunHead>>,
 }
 
-/// Key, number of the run, and value.
-type Next = (Vec<u8>, usize, Vec<u8>);
+/// The key, the run's index and the value. The index breaks ties between equal keys, which keeps
+/// the sort stable.
+type RunHead = (Vec<u8>, usize, Vec<u8>);
 
 impl Sorted {
     /// Returns the directory of the file with the runs.
     pub(crate) fn directory(&self) -> &Path {
-        &self.path
+        &self.directory
     }
 
     /// Returns the next record; `None` after the last one.
@@ -215,27 +228,30 @@ impl Sorted {
     /// When the disk fails.
     #[allow(clippy::should_implement_trait, reason = "reading can fail")]
     pub fn next(&mut self) -> Result<Option<Record>, FileError> {
-        let Some(Reverse((key, run, value))) = self.next.pop() else {
+        let Some(Reverse((key, run, value))) = self.run_heads.pop() else {
             return Ok(None);
         };
-        self.read(run)?;
+        self.advance_run(run)?;
         Ok(Some((key, value)))
     }
 
-    /// Reads the next record of a run.
-    fn read(&mut self, run: usize) -> Result<(), FileError> {
-        let read =
-            read_record(&mut *self.runs[run]).at("read a file for sorting in", &self.path)?;
-        let read = read.map(|(key, value)| Reverse((key, run, value)));
-        self.next.extend(read);
+    /// Reads the next record of a run, if there is one, into the heap.
+    fn advance_run(&mut self, run: usize) -> Result<(), FileError> {
+        let record =
+            read_record(&mut *self.runs[run]).at("read a file for sorting in", &self.directory)?;
+        if let Some((key, value)) = record {
+            self.run_heads.push(Reverse((key, run, value)));
+        }
         Ok(())
     }
 }
 
+/// Reads one record. Returns `None` at the end of the run.
 fn read_record(run: &mut dyn BufRead) -> io::Result<Option<Record>> {
     if run.fill_buf()?.is_empty() {
         return Ok(None);
     }
+
     let mut lengths = [[0; size_of::<usize>()]; 2];
     for length in &mut lengths {
         run.read_exact(length)?;

@@ -1,11 +1,13 @@
-//! The state store: state, its history and indexes as of a checkpoint, in redb. The only user of redb.
+//! The state store: the state, its history and the indexes as of a checkpoint. This is the only
+//! module that uses redb.
 //!
-//! All of it is derived from the block log. It is written whole checkpoints at a time, each one
+//! The store's contents are derived from the block log. Each checkpoint is written in one
 //! transaction, so a crash leaves the last checkpoint or the one before it. Readers hold a
 //! [`Base`], an immutable view of one checkpoint.
 //!
-//! A damaged file never serves a wrong value: each block of it is checked when it is read (see `checked_file`). The
-//! first one that is damaged ends the use of the store, and the next open reports damage at once.
+//! A damaged file never serves a wrong value, because each block of the file is checked when it is
+//! read (see `checked_file`). After the first damaged block the store refuses all use, and the next
+//! open reports the damage at once.
 
 mod addresses;
 mod base;
@@ -107,7 +109,7 @@ impl From<StoreError> for StateError {
     }
 }
 
-/// Returns advice for the operator about an error of the system.
+/// Returns advice for the operator if `error` comes from the operating system.
 fn advice(error: &redb::Error) -> &'static str {
     match error {
         redb::Error::Io(error) => hint(error),
@@ -115,7 +117,7 @@ fn advice(error: &redb::Error) -> &'static str {
     }
 }
 
-/// A file that is no redb database at all shows as invalid data.
+/// Returns whether the file is not a redb database at all, which shows as an I/O error.
 fn is_no_database(error: &redb::Error) -> bool {
     matches!(error, redb::Error::Io(e) if matches!(
         e.kind(),
@@ -123,7 +125,7 @@ fn is_no_database(error: &redb::Error) -> bool {
     ))
 }
 
-/// The file of a store, for its errors.
+/// The path of a store and any damage found in it, from which errors are built.
 #[derive(Clone, Debug)]
 struct StoreFile {
     path: PathBuf,
@@ -131,7 +133,8 @@ struct StoreFile {
 }
 
 impl StoreFile {
-    /// The error for a failure of redb: after damage was found it reports only that an earlier read failed.
+    /// Converts an error of redb. Known damage takes precedence, because redb then reports only
+    /// that an earlier read failed.
     fn failed(&self, source: impl Into<redb::Error>) -> StoreError {
         self.damage().unwrap_or_else(|| StoreError::Database {
             path: self.path.clone(),
@@ -147,22 +150,23 @@ impl StoreFile {
     }
 }
 
-/// Changes since the last checkpoint: state, what it was before, and index entries of the blocks since then.
+/// The changes since the last checkpoint: new state, previous values, and index entries.
 #[derive(Debug, Default)]
 pub struct Pending {
     /// Changes of the state.
     pub diff: StateDiff,
-    /// What each block changed, as it was before, in the order of the blocks.
+    /// The values that each block overwrote, in block order.
     pub history: Vec<Arc<Reverse>>,
     /// Height and index by transaction hash.
     pub transactions: HashMap<B256, (u64, u32)>,
     /// Height by block hash.
     pub blocks: HashMap<B256, u64>,
-    /// Heights of the blocks with logs, ascending, by what the logs are found by.
+    /// For each search term, the ascending heights of the blocks with matching logs.
     pub logs: BTreeMap<LogTerm, Vec<u64>>,
-    /// Transactions by address, where the node keeps that index.
+    /// Transactions by address, if the node keeps that index.
     pub addresses: BTreeSet<AddressKey>,
-    /// Heights of the blocks by which the epochs can be followed: those that carry a record or were adopted by one.
+    /// The heights of the blocks that carry an epoch record or were adopted by one. These blocks
+    /// suffice to follow the epochs.
     pub epochs: Vec<u64>,
     /// Approximate size in memory, bytes.
     pub bytes: usize,
@@ -177,7 +181,7 @@ const BRANCH_BYTES: usize = 160;
 /// Approximate memory of an index entry in a map, with its key.
 const ENTRY_BYTES: usize = 80;
 
-/// Returns the approximate memory of a difference.
+/// Returns the approximate size of a state diff in memory.
 pub fn diff_bytes(diff: &StateDiff) -> usize {
     let slots: usize = diff.storage.values().map(|slots| slots.len()).sum();
     let code: usize = diff.code.values().map(|code| code.len() + SLOT_BYTES).sum();
@@ -200,20 +204,23 @@ impl Pending {
                 self.bytes += ACCOUNT_BYTES;
             }
         }
+
         for (account, slots) in diff.storage {
-            let known = self.diff.storage.entry(account).or_default();
+            let pending_slots = self.diff.storage.entry(account).or_default();
             for (slot, value) in slots {
-                if known.insert(slot, value).is_none() {
+                if pending_slots.insert(slot, value).is_none() {
                     self.bytes += SLOT_BYTES;
                 }
             }
         }
+
         for (hash, code) in diff.code {
             let bytes = code.len() + SLOT_BYTES;
             if self.diff.code.insert(hash, code).is_none() {
                 self.bytes += bytes;
             }
         }
+
         for (key, branch) in diff.branches {
             self.bytes += branch_bytes(&branch);
             if let Some(old) = self.diff.branches.insert(key, branch) {
@@ -222,7 +229,7 @@ impl Pending {
         }
     }
 
-    /// Adds what one more block changed, as it was before.
+    /// Adds the values that one more block overwrote.
     pub fn remember(&mut self, reverse: Arc<Reverse>) {
         self.bytes += diff_bytes(&reverse.diff);
         self.history.push(reverse);
@@ -241,6 +248,7 @@ impl Pending {
         for (index, tx) in transactions.iter().enumerate() {
             self.transactions.insert(tx.hash(), (height, index as u32));
         }
+
         for term in logs {
             let heights = self.logs.entry(*term).or_default();
             self.bytes += if heights.is_empty() {
@@ -253,19 +261,20 @@ impl Pending {
     }
 }
 
-/// Changes from which on a checkpoint first [releases pages](StateStore::release_pages). A smaller one, as at rest, saves too
-/// little for two more syncs.
-const RELEASE_FROM_BYTES: usize = 256 << 10;
+/// The size of pending changes from which a checkpoint first [releases
+/// pages](StateStore::release_pages). A smaller checkpoint, as on an idle chain, would save too
+/// little space to justify two more syncs.
+const MIN_BYTES_TO_RELEASE_PAGES: usize = 256 << 10;
 
-/// The store.
+/// The database of a node's state, state history and indexes.
 pub struct StateStore {
     file: StoreFile,
     database: Database,
-    keep: StateHistory,
+    history_retention: StateHistory,
     /// Whether the index by address is kept.
-    addresses: bool,
+    has_address_index: bool,
     /// Whether new transactions are indexed by a prefix of their hashes.
-    short_index: AtomicBool,
+    has_short_index: AtomicBool,
     origin: Origin,
 }
 
@@ -278,8 +287,8 @@ impl std::fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens or creates the store. `keep` says how much of the state's history a checkpoint leaves. The index by address is a
-    /// choice of its own: [`StateStore::with_addresses`].
+    /// Opens or creates the store. `keep` says how much state history a checkpoint retains. The
+    /// index by address is enabled separately, with [`StateStore::with_addresses`].
     ///
     /// # Errors
     /// When it cannot be opened; see [`StoreError::is_damage`].
@@ -287,7 +296,7 @@ impl StateStore {
         Self::open_as(Access::ReadWrite, path, cache_bytes, keep)
     }
 
-    /// As [`Self::open`], with a choice of access.
+    /// Opens the store like [`Self::open`], with a choice of access.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -309,34 +318,40 @@ impl StateStore {
             .set_cache_size(cache_bytes)
             .create_with_backend(opened)
             .map_err(|e| file.failed(e))?;
+
         let store = Self {
             file,
             database,
-            keep,
-            addresses: false,
-            short_index: AtomicBool::new(false),
+            history_retention: keep,
+            has_address_index: false,
+            has_short_index: AtomicBool::new(false),
             origin: Origin::ZERO,
         };
         store.create_tables().map_err(|e| store.file.failed(e))?;
-        let short_index = || ShortIndex::open(&store.database.begin_read()?);
-        if short_index().map_err(|e| store.file.failed(e))?.is_some() {
+
+        // A store that already has entries in the short index keeps using it.
+        let open_short_index = || ShortIndex::open(&store.database.begin_read()?);
+        if open_short_index()
+            .map_err(|e| store.file.failed(e))?
+            .is_some()
+        {
             store.begin_short_index();
         }
         Ok(store)
     }
 
-    /// Indexes further transactions by a prefix of their hashes. Once it has written such entries, the store keeps doing so, and
-    /// releases up to 0.5 cannot read it.
+    /// Indexes further transactions by a prefix of their hashes. Once it has written such entries,
+    /// the store keeps doing so, and releases up to 0.5 cannot read it.
     pub fn begin_short_index(&self) {
-        self.short_index.store(true, Ordering::Release);
+        self.has_short_index.store(true, Ordering::Release);
     }
 
     /// Returns whether further transactions are indexed by a prefix of their hashes.
     pub fn has_short_index(&self) -> bool {
-        self.short_index.load(Ordering::Acquire)
+        self.has_short_index.load(Ordering::Acquire)
     }
 
-    /// Sets the height at which the store stands until its first checkpoint.
+    /// Sets the height that the store reports until its first checkpoint.
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin, ..self }
@@ -344,12 +359,15 @@ impl StateStore {
 
     /// Creates all tables in a new store, and those that a store of an earlier release lacks.
     fn create_tables(&self) -> Result<(), redb::Error> {
+        // If the first level of the accounts exists, all tables that are created here do.
         match self.database.begin_read()?.open_table(ACCOUNTS[0]) {
             Err(redb::TableError::TableDoesNotExist(_)) => {}
             existing => return Ok(existing.map(drop)?),
         }
+
         let mut write = self.database.begin_write()?;
         write.set_quick_repair(true);
+
         levels::create(&write, &ACCOUNTS)?;
         levels::create(&write, &STORAGE)?;
         levels::create(&write, &ACCOUNT_BRANCHES)?;
@@ -362,10 +380,13 @@ impl StateStore {
         levels::create(&write, &TRANSACTIONS)?;
         levels::create(&write, &BLOCKS)?;
         write.open_table(EPOCHS)?;
-        // The checkpoint gets this version: an earlier release would miss the entries of the new tables.
+
+        // Rewrite the checkpoint with the current schema version, so that an earlier release does
+        // not use the store: it would miss the entries of the new tables.
         let mut meta = write.open_table(META)?;
-        let stored = meta.get(CHECKPOINT)?;
-        let stored = stored.and_then(|bytes| Checkpoint::decode(bytes.value()).ok());
+        let stored = meta
+            .get(CHECKPOINT)?
+            .and_then(|bytes| Checkpoint::decode(bytes.value()).ok());
         if let Some(checkpoint) = stored {
             meta.insert(CHECKPOINT, checkpoint.encode().as_slice())?;
         }
@@ -373,7 +394,7 @@ impl StateStore {
         Ok(write.commit()?)
     }
 
-    /// Returns where the first damage that is found will be noted.
+    /// Returns a shared handle to the first damage that any read finds.
     pub fn found_damage(&self) -> FoundDamage {
         Arc::clone(&self.file.found)
     }
@@ -386,7 +407,7 @@ impl StateStore {
         self.file.damage().map_or(Ok(()), Err)
     }
 
-    /// The last checkpoint, and a view of it.
+    /// Returns the last checkpoint, if there is one, and a view of the store at that checkpoint.
     ///
     /// # Errors
     /// When the store fails or the checkpoint cannot be read.
@@ -403,6 +424,7 @@ impl StateStore {
                 path: self.file.path.clone(),
                 why: why.into(),
             })?;
+
         let height = checkpoint
             .as_ref()
             .map_or(self.origin.height().0, Checkpoint::height);
@@ -413,12 +435,13 @@ impl StateStore {
     /// Writes a checkpoint; it is durable when this returns.
     ///
     /// # Errors
-    /// When the store fails; the checkpoint before stays whole.
+    /// When the store fails. The previous checkpoint stays intact.
     pub fn commit(&self, pending: &Pending, checkpoint: &Checkpoint) -> Result<(), StoreError> {
         self.commit_paced(pending, checkpoint, &mut || {})
     }
 
-    /// As [`Self::commit`], and calls `pause` after every few milliseconds of work.
+    /// Writes a checkpoint like [`Self::commit`], and calls `pause` after every few milliseconds of
+    /// work.
     ///
     /// # Errors
     /// As [`Self::commit`].
@@ -428,56 +451,64 @@ impl StateStore {
         checkpoint: &Checkpoint,
         pause: &mut dyn FnMut(),
     ) -> Result<(), StoreError> {
-        self.write(pending, checkpoint, pause)
+        self.write_checkpoint(pending, checkpoint, pause)
             .map_err(|source| self.file.failed(source))
     }
 
-    /// Lets the next checkpoint reuse the pages that the last one replaced. redb frees pages only at the end of a commit, and
-    /// a [`Base`] still needed them then. Without this empty commit the file holds the replaced pages of two checkpoints.
+    /// Lets the next checkpoint reuse the pages that the last one replaced. redb frees pages only
+    /// at the end of a commit, and a [`Base`] still needed them then. Without this empty commit the
+    /// file holds the replaced pages of two checkpoints.
     fn release_pages(&self) -> Result<(), redb::Error> {
         let mut write = self.database.begin_write()?;
         write.set_quick_repair(true);
         Ok(write.commit()?)
     }
 
-    fn write(
+    fn write_checkpoint(
         &self,
         pending: &Pending,
         checkpoint: &Checkpoint,
         pause: &mut dyn FnMut(),
     ) -> Result<(), redb::Error> {
-        if pending.bytes >= RELEASE_FROM_BYTES {
+        if pending.bytes >= MIN_BYTES_TO_RELEASE_PAGES {
             self.release_pages()?;
         }
+
         let mut write = self.database.begin_write()?;
-        // Opening after a crash does not walk the whole file then.
+        // With quick repair, opening the store after a crash does not walk the whole file.
         write.set_quick_repair(true);
+
         let mut levels = LevelWriter::new(&write, pause);
         write_state(&mut levels, std::slice::from_ref(&pending.diff))?;
         let header = &checkpoint.header;
         history::update(
             &mut levels,
             &pending.history,
-            self.keep,
+            self.history_retention,
             (header.number, header.timestamp),
         )?;
-        let is_short = self.has_short_index();
-        write_index(&mut levels, pending, is_short)?;
-        let version = if is_short {
+        let has_short_index = self.has_short_index();
+        write_index(&mut levels, pending, has_short_index)?;
+
+        // Choose the lowest schema version that fits, so that earlier releases can still open the
+        // store where possible.
+        let version = if has_short_index {
             COMPACT_VERSION
         } else if levels.has_state_levels {
             LEVELED_VERSION
         } else {
             SCHEMA_VERSION
         };
-        if self.addresses {
+
+        if self.has_address_index {
             addresses::add(&write, pending)?;
         }
+
         let mut meta = write.open_table(META)?;
-        if meta
+        let is_first_checkpoint = meta
             .insert(CHECKPOINT, checkpoint.encode_as(version).as_slice())?
-            .is_none()
-        {
+            .is_none();
+        if is_first_checkpoint {
             meta.insert(FIRST_STATE, header.number.to_be_bytes().as_slice())?;
         }
         meta.remove(COPY)?;
@@ -485,7 +516,8 @@ impl StateStore {
         Ok(write.commit()?)
     }
 
-    /// Adds the index entries of older blocks, which were fetched after the newer ones; durable when this returns.
+    /// Adds the index entries of older blocks, which were fetched after the newer ones; durable
+    /// when this returns.
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
@@ -498,7 +530,7 @@ impl StateStore {
                 pending,
                 self.has_short_index(),
             )?;
-            if self.addresses {
+            if self.has_address_index {
                 addresses::add_older(&write, pending)?;
             }
             Ok(write.commit()?)
@@ -520,8 +552,8 @@ impl StateStore {
         add().map_err(|source: redb::Error| self.file.failed(source))
     }
 
-    /// Adds disjoint parts of another node's state to a store without a checkpoint, and notes how far the copy has come;
-    /// durable when this returns.
+    /// Adds disjoint parts of another node's state to a store without a checkpoint, and notes how
+    /// far the copy has come; durable when this returns.
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
@@ -536,7 +568,8 @@ impl StateStore {
         add().map_err(|source: redb::Error| self.file.failed(source))
     }
 
-    /// Returns what [`StateStore::add_copied`] noted last; `None` where no copy is under way.
+    /// Returns the progress that [`StateStore::add_copied`] recorded last, or `None` if no copy is
+    /// under way.
     ///
     /// # Errors
     /// When the store fails.
@@ -555,34 +588,40 @@ fn read_checkpoint(read: &redb::ReadTransaction) -> Result<Option<Vec<u8>>, redb
     Ok(stored.map(|value| value.value().to_vec()))
 }
 
-/// Writes differences that have no key in common.
+/// Writes state diffs, which must have no key in common.
 fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), redb::Error> {
     let is_removal = |(_, value): (&[u8], &[u8])| value.is_empty();
+
     let accounts = diffs
         .iter()
         .flat_map(|diff| &diff.accounts)
         .map(|(key, account)| (key, encode_account(account.as_ref())));
     levels.change_state(&ACCOUNTS, accounts.collect(), &is_removal)?;
-    let storage = diffs.iter().flat_map(|diff| &diff.storage);
-    let slots = storage.flat_map(|(account, slots)| {
-        slots
-            .iter()
-            .map(|(slot, value)| (slot_key(account, slot), trimmed(value)))
-    });
+
+    let slots = diffs
+        .iter()
+        .flat_map(|diff| &diff.storage)
+        .flat_map(|(account, slots)| {
+            slots
+                .iter()
+                .map(|(slot, value)| (slot_key(account, slot), trimmed(value)))
+        });
     levels.change_state(&STORAGE, slots.collect(), &is_removal)?;
+
     for (tables, is_storage) in [(&ACCOUNT_BRANCHES, false), (&STORAGE_BRANCHES, true)] {
         let branches = diffs
             .iter()
             .flat_map(|diff| &diff.branches)
-            .filter(|(key, _)| key.account.is_some() == is_storage);
-        let branches = branches.map(|(key, branch)| {
-            (
-                key.encode(),
-                branch.as_deref().map(Branch::encode).unwrap_or_default(),
-            )
-        });
+            .filter(|(key, _)| key.account.is_some() == is_storage)
+            .map(|(key, branch)| {
+                (
+                    key.encode(),
+                    branch.as_deref().map(Branch::encode).unwrap_or_default(),
+                )
+            });
         levels.change_state(tables, branches.collect(), &is_removal)?;
     }
+
     let mut code = levels.write.open_table(CODE)?;
     for (hash, bytes) in diffs.iter().flat_map(|diff| &diff.code) {
         code.insert(&hash.0, &bytes[..])?;
@@ -590,29 +629,37 @@ fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), 
     Ok(())
 }
 
+/// Writes the pending entries of the log, epoch, transaction and block indexes.
 fn write_index(
     levels: &mut LevelWriter<'_>,
     pending: &Pending,
-    is_short: bool,
+    has_short_index: bool,
 ) -> Result<(), redb::Error> {
     let write = levels.write;
     logs::add(write, &pending.logs)?;
+
     let mut epochs = write.open_table(EPOCHS)?;
     for height in &pending.epochs {
         epochs.insert(height, ())?;
     }
-    let (mut whole, mut short) = (Run::default(), Run::default());
-    for (hash, place) in &pending.transactions {
-        match short_index::key(hash, *place).filter(|_| is_short) {
-            Some(key) => short.push(&key, &[]),
-            None => whole.push(&hash.0, <(u64, u32)>::as_bytes(place).as_ref()),
+
+    // A transaction whose position does not fit into a short key is indexed by its full hash.
+    let mut by_full_hash = Run::default();
+    let mut by_prefix = Run::default();
+    for (hash, position) in &pending.transactions {
+        match short_index::key(hash, *position).filter(|_| has_short_index) {
+            Some(key) => by_prefix.push(&key, &[]),
+            None => by_full_hash.push(&hash.0, <(u64, u32)>::as_bytes(position).as_ref()),
         }
     }
-    levels.add_to_index(&TRANSACTIONS, whole)?;
-    if is_short {
-        levels.add_to_index(&SHORT_TRANSACTIONS, short)?;
+    levels.add_to_index(&TRANSACTIONS, by_full_hash)?;
+    if has_short_index {
+        levels.add_to_index(&SHORT_TRANSACTIONS, by_prefix)?;
     }
-    let blocks = pending.blocks.iter();
-    let blocks = blocks.map(|(hash, height)| (hash, u64::as_bytes(height)));
+
+    let blocks = pending
+        .blocks
+        .iter()
+        .map(|(hash, height)| (hash, u64::as_bytes(height)));
     levels.add_to_index(&BLOCKS, blocks.collect())
 }

@@ -1,6 +1,7 @@
-//! Where the bytes of a stopped node's data directory go.
+//! The disk usage of a stopped node's data directory, by part.
 //!
-//! Sizes are allocated blocks, as `du` counts them. File lengths mislead: the state store doubles its length without writing.
+//! Sizes are allocated blocks, as `du` counts them. File lengths would mislead, because the state
+//! store doubles its length without writing to the new space.
 
 use std::{
     fs,
@@ -40,13 +41,14 @@ pub enum DiskUsageError {
 /// The disk space of a data directory.
 #[derive(Debug, Serialize)]
 pub struct DiskUsage {
-    /// Transactions in the index, those of pruned blocks included.
+    /// The number of transactions in the index, including those of pruned blocks.
     pub transactions: u64,
-    /// The whole directory. The parts add up to it, unless the file system compresses.
+    /// The size of the whole directory. The parts add up to it, unless the file system compresses.
     pub bytes: u64,
-    /// Length of the state store that takes no space.
+    /// The part of the state store's file length that takes no disk space.
     pub sparse_bytes: u64,
-    /// Both logs, each table with entries, the rest of the state store, and all other files.
+    /// The block log, the consensus log, each non-empty table, the rest of the state store, and all
+    /// other files.
     pub parts: Vec<DiskPart>,
 }
 
@@ -55,7 +57,7 @@ pub struct DiskUsage {
 pub struct DiskPart {
     /// `blocks`, `consensus`, `state/` and a table, `state/free` or `other`.
     pub name: String,
-    /// Its space.
+    /// The disk space that the part takes.
     pub bytes: u64,
     /// Entries of a table.
     pub entries: Option<u64>,
@@ -84,24 +86,26 @@ impl DiskUsage {
         if !store.try_exists().at("read", &store)? {
             return Err(DiskUsageError::NoStore(dir.to_owned()));
         }
+
         let _lock = lock_shared(dir)?;
         let tables = sizes::of_tables(&store)?;
-        let length = fs::metadata(&store).at("read", &store)?.len();
-        let bytes = allocated(&dir.canonicalize().at("read", dir)?)?;
-        let blocks = allocated(&dir.join("blocks"))?;
-        let consensus = allocated(&dir.join("consensus"))?;
-        let state = allocated(&store)?;
+        let store_length = fs::metadata(&store).at("read", &store)?.len();
+        let total_bytes = allocated_bytes(&dir.canonicalize().at("read", dir)?)?;
+        let block_log_bytes = allocated_bytes(&dir.join("blocks"))?;
+        let consensus_log_bytes = allocated_bytes(&dir.join("consensus"))?;
+        let store_bytes = allocated_bytes(&store)?;
 
         let mut parts = vec![
-            DiskPart::new("blocks", blocks),
-            DiskPart::new("consensus", consensus),
+            DiskPart::new("blocks", block_log_bytes),
+            DiskPart::new("consensus", consensus_log_bytes),
         ];
-        let (mut transactions, mut free) = (0, state);
+        let mut transactions = 0;
+        let mut free_store_bytes = store_bytes;
         for table in tables.iter().filter(|table| table.entries > 0) {
             if table.indexes_transactions() {
                 transactions += table.entries;
             }
-            free = free.saturating_sub(table.bytes);
+            free_store_bytes = free_store_bytes.saturating_sub(table.bytes);
             parts.push(DiskPart {
                 name: format!("state/{}", table.name),
                 bytes: table.bytes,
@@ -109,13 +113,16 @@ impl DiskUsage {
                 stored_bytes: Some(table.stored_bytes),
             });
         }
-        let other = bytes.saturating_sub(blocks + consensus + state);
-        parts.push(DiskPart::new("state/free", free));
-        parts.push(DiskPart::new("other", other));
+
+        let other_bytes =
+            total_bytes.saturating_sub(block_log_bytes + consensus_log_bytes + store_bytes);
+        parts.push(DiskPart::new("state/free", free_store_bytes));
+        parts.push(DiskPart::new("other", other_bytes));
+
         Ok(Self {
             transactions,
-            bytes,
-            sparse_bytes: length.saturating_sub(state),
+            bytes: total_bytes,
+            sparse_bytes: store_length.saturating_sub(store_bytes),
             parts,
         })
     }
@@ -133,12 +140,12 @@ fn lock_shared(dir: &Path) -> Result<fs::File, DiskUsageError> {
 }
 
 /// Returns the space of a file, or of a directory with its contents. Links are not followed.
-fn allocated(path: &Path) -> Result<u64, FileError> {
+fn allocated_bytes(path: &Path) -> Result<u64, FileError> {
     let metadata = fs::symlink_metadata(path).at("read", path)?;
     let mut bytes = metadata.blocks() * STAT_BLOCK_BYTES;
     if metadata.is_dir() {
         for entry in fs::read_dir(path).at("list", path)? {
-            bytes += allocated(&entry.at("list", path)?.path())?;
+            bytes += allocated_bytes(&entry.at("list", path)?.path())?;
         }
     }
     Ok(bytes)

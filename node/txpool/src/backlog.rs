@@ -1,39 +1,47 @@
 //! The tip at which blocks leave transactions waiting.
 //!
-//! A block may be closed by gas, bytes or time, so its gas used does not show a backlog. What it passed over does.
+//! A block may be limited by gas, bytes or time, so its gas used does not show whether there is a
+//! backlog. The transactions that it passed over do.
 
 use axolotl_ledger::Tx;
 
-use crate::queue::Pooled;
+use crate::queue::PooledTx;
 
-/// What the last block left in the pool.
+/// What the last block left waiting in the pool.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backlog {
-    /// Number of the last arrival before that block was applied. The next block can include everything up to it.
-    seq: u64,
-    /// The highest tip that the block passed over.
-    pub(super) tip: Option<u128>,
+    /// The pool's newest arrival number when the last block was applied. Transactions up to this
+    /// number arrived in time for the next block.
+    newest_arrival: u64,
+    /// The highest tip that the last block passed over.
+    pub(super) highest_skipped_tip: Option<u128>,
 }
 
 impl Backlog {
-    /// Returns the backlog after one more block. `heads` are the senders' first transactions, best first, and `seq` is the number
-    /// of the last arrival.
+    /// Returns the backlog after one more block. `heads` yields the first transaction of each
+    /// sender, best first.
     pub(super) fn after<'a>(
         self,
         block: &[Tx],
-        mut heads: impl Iterator<Item = &'a Pooled>,
-        seq: u64,
+        mut heads: impl Iterator<Item = &'a PooledTx>,
+        newest_arrival: u64,
         base_fee: u64,
     ) -> Self {
-        let paid = block
+        let highest_paid_tip = block
             .iter()
             .filter_map(|tx| tx.effective_tip(base_fee))
             .max();
-        // A bid that no block takes costs nothing, so it counts only up to what others have paid.
-        let tip = paid.and_then(|paid| {
-            let passed_over = heads.find(|pooled| pooled.seq <= self.seq)?;
-            Some(passed_over.tx.effective_tip(base_fee)?.min(paid))
+
+        // Cap the tip at what the block's transactions paid, because a high bid costs its sender
+        // nothing as long as no block includes it.
+        let highest_skipped_tip = highest_paid_tip.and_then(|paid_tip| {
+            let skipped = heads.find(|pooled| pooled.arrival_number <= self.newest_arrival)?;
+            Some(skipped.tx.effective_tip(base_fee)?.min(paid_tip))
         });
-        Self { seq, tip }
+
+        Self {
+            newest_arrival,
+            highest_skipped_tip,
+        }
     }
 }

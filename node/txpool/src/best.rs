@@ -1,10 +1,11 @@
 //! Transactions for a block, best first.
 //!
-//! Between senders the effective tip decides, then the order of arrival; within a sender the nonce.
-//! Nothing is copied beforehand: senders are taken from the pool's index as the block fills, so the
-//! cost of a block depends on its contents, not on the size of the pool.
+//! Senders are ordered by effective tip, then by arrival. The transactions of one sender are
+//! ordered by nonce. Nothing is copied in advance: senders are taken from the pool's index as the
+//! block fills, so the cost of a block depends on its contents, not on the size of the pool.
 //!
-//! A heavy transaction ([`super::interrupted`]) is passed over, and so are the later ones of its sender.
+//! A heavy transaction ([`super::interrupted`]) is passed over, and so are the later ones of its
+//! sender.
 
 use std::{
     cmp::Reverse,
@@ -19,35 +20,35 @@ use parking_lot::Mutex;
 use super::{
     dropped::DropReason,
     pool::Pool,
-    queue::{HeadKey, Pooled},
+    queue::{HeadKey, PooledTx},
 };
 
 /// Senders taken from the index at once.
-const BATCH: usize = 32;
+const SENDERS_PER_BATCH: usize = 32;
 
 /// The best transaction of a sender that was not handed out yet.
 #[derive(Debug)]
 struct Candidate {
     tip: u128,
-    seq: Reverse<u64>,
+    arrival_number: Reverse<u64>,
     tx: Tx,
 }
 
 impl Candidate {
-    /// `None` when it is heavy, or cannot pay this base fee.
-    fn new(pool: &Pool, pooled: &Pooled, base_fee: u64) -> Option<Self> {
+    /// Returns `None` if the transaction is heavy, or cannot pay this base fee.
+    fn new(pool: &Pool, pooled: &PooledTx, base_fee: u64) -> Option<Self> {
         if pool.is_heavy(&pooled.tx.hash()) {
             return None;
         }
         Some(Self {
             tip: pooled.tx.effective_tip(base_fee)?,
-            seq: Reverse(pooled.seq),
+            arrival_number: Reverse(pooled.arrival_number),
             tx: Arc::clone(&pooled.tx),
         })
     }
 
     fn key(&self) -> (u128, Reverse<u64>, Address) {
-        (self.tip, self.seq, self.tx.sender())
+        (self.tip, self.arrival_number, self.tx.sender())
     }
 }
 
@@ -78,16 +79,19 @@ pub struct BestTransactions {
     pool: Arc<Mutex<Pool>>,
     base_fee: u64,
     candidates: BinaryHeap<Candidate>,
-    /// Senders that were taken from the index.
-    taken: BTreeSet<Address>,
-    cursor: Option<HeadKey>,
-    generation: u64,
-    /// No sender that is still in the index pays more than this.
-    bound: i128,
-    exhausted: bool,
-    /// Handed out last: its successor is looked up when the next one is asked for.
-    last: Option<Tx>,
-    skipped: BTreeSet<Address>,
+    /// The senders that were taken from the pool's index.
+    taken_senders: BTreeSet<Address>,
+    /// The last key that was read from the index.
+    index_cursor: Option<HeadKey>,
+    /// The generation of the index to which `index_cursor` belongs.
+    index_generation: u64,
+    /// No sender in the unread part of the index pays a higher tip than this.
+    max_unread_tip: i128,
+    /// Whether the index has no more senders that can pay the base fee.
+    is_index_exhausted: bool,
+    /// The last transaction that was handed out. Its successor is looked up on the next request.
+    last_yielded: Option<Tx>,
+    skipped_senders: BTreeSet<Address>,
 }
 
 impl BestTransactions {
@@ -96,44 +100,58 @@ impl BestTransactions {
             pool,
             base_fee,
             candidates: BinaryHeap::new(),
-            taken: BTreeSet::new(),
-            cursor: None,
-            generation: 0,
-            bound: i128::MAX,
-            exhausted: false,
-            last: None,
-            skipped: BTreeSet::new(),
+            taken_senders: BTreeSet::new(),
+            index_cursor: None,
+            index_generation: 0,
+            max_unread_tip: i128::MAX,
+            is_index_exhausted: false,
+            last_yielded: None,
+            skipped_senders: BTreeSet::new(),
         }
     }
 
     #[cfg(test)]
     pub(super) fn senders_taken(&self) -> usize {
-        self.taken.len()
+        self.taken_senders.len()
     }
 
-    fn pull(&mut self) {
+    /// Returns whether the unread part of the index may hold a transaction that beats all
+    /// candidates.
+    fn index_may_hold_better(&self) -> bool {
+        !self.is_index_exhausted
+            && self.candidates.peek().is_none_or(|best| {
+                i128::try_from(best.tip).unwrap_or(i128::MAX) < self.max_unread_tip
+            })
+    }
+
+    /// Adds the next batch of senders from the pool's index to the candidates.
+    fn pull_batch(&mut self) {
         let pool = Arc::clone(&self.pool);
         let pool = pool.lock();
-        if self.generation != pool.generation() {
-            // The index has another order now; senders taken before are passed over.
-            self.generation = pool.generation();
-            self.cursor = None;
+        if self.index_generation != pool.generation() {
+            // The index was rebuilt in another order, so start again from its top. Senders that
+            // were already taken are skipped below.
+            self.index_generation = pool.generation();
+            self.index_cursor = None;
         }
+
         let slack = pool.slack(self.base_fee);
         let mut count = 0;
-        for (key, pooled) in pool.heads_after(self.cursor, BATCH) {
+        for (key, pooled) in pool.heads_after(self.index_cursor, SENDERS_PER_BATCH) {
             count += 1;
-            self.cursor = Some(key);
-            self.bound = key.price.0.saturating_add(slack);
+            self.index_cursor = Some(key);
+            self.max_unread_tip = key.price.0.saturating_add(slack);
             if let Some(candidate) = Candidate::new(&pool, pooled, self.base_fee)
-                && self.taken.insert(key.sender)
+                && self.taken_senders.insert(key.sender)
             {
                 self.candidates.push(candidate);
             }
         }
-        self.exhausted = count < BATCH || self.bound < 0;
+
+        self.is_index_exhausted = count < SENDERS_PER_BATCH || self.max_unread_tip < 0;
     }
 
+    /// Adds the sender's transaction that follows `tx` to the candidates, if it is executable.
     fn push_successor(&mut self, tx: &Tx) {
         let pool = self.pool.lock();
         let next = pool.executable_at(&tx.sender(), tx.nonce().saturating_add(1));
@@ -145,38 +163,37 @@ impl BestTransactions {
 
 impl TxSource for BestTransactions {
     fn next(&mut self) -> Option<Tx> {
-        if let Some(last) = self.last.take() {
+        if let Some(last) = self.last_yielded.take() {
             self.push_successor(&last);
         }
+
         loop {
-            while !self.exhausted
-                && self
-                    .candidates
-                    .peek()
-                    .is_none_or(|best| i128::try_from(best.tip).unwrap_or(i128::MAX) < self.bound)
-            {
-                self.pull();
+            while self.index_may_hold_better() {
+                self.pull_batch();
             }
+
             let Candidate { tx, .. } = self.candidates.pop()?;
-            if self.skipped.contains(&tx.sender()) {
+            if self.skipped_senders.contains(&tx.sender()) {
                 continue;
             }
-            self.last = Some(Arc::clone(&tx));
+            self.last_yielded = Some(Arc::clone(&tx));
             return Some(tx);
         }
     }
 
     fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
         tracing::debug!(hash = %tx.hash(), sender = %tx.sender(), %why, "left out of the block");
-        self.last.take_if(|last| last.sender() == tx.sender());
-        self.skipped.insert(tx.sender());
-        self.pool.lock().suspect(tx.sender());
+        self.last_yielded
+            .take_if(|last| last.sender() == tx.sender());
+        self.skipped_senders.insert(tx.sender());
+        self.pool.lock().recheck_after_next_block(tx.sender());
     }
 
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         tracing::info!(hash = %tx.hash(), sender = %tx.sender(), %why, "dropped from the pool: no block can hold it");
-        self.last.take_if(|last| last.sender() == tx.sender());
-        self.skipped.insert(tx.sender());
+        self.last_yielded
+            .take_if(|last| last.sender() == tx.sender());
+        self.skipped_senders.insert(tx.sender());
 
         let reason = match why {
             TransactionError::RefusedByAccountRules { .. } => DropReason::NotPermitted,
@@ -185,9 +202,11 @@ impl TxSource for BestTransactions {
         self.pool.lock().remove_because(&tx.hash(), reason);
     }
 
-    /// Leaves the sender out for this block; the caller that set the limit decides about the transaction.
+    /// Leaves the sender out of this block. The caller that set the time limit decides what happens
+    /// to the transaction.
     fn interrupted(&mut self, tx: &Tx) {
-        self.last.take_if(|last| last.sender() == tx.sender());
-        self.skipped.insert(tx.sender());
+        self.last_yielded
+            .take_if(|last| last.sender() == tx.sender());
+        self.skipped_senders.insert(tx.sender());
     }
 }

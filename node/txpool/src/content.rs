@@ -1,18 +1,18 @@
-//! Answers of the pool to its callers.
+//! The results that the pool returns to its callers.
 
 use std::collections::btree_map::Range;
 
 use alloy_primitives::Address;
 use axolotl_ledger::Tx;
 
-use super::queue::{Pooled, Queue};
+use super::queue::{PooledTx, SenderQueue};
 
 /// The result of adding a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Added {
-    /// Whether it is executable now.
+    /// Whether the transaction is executable.
     pub executable: bool,
-    /// The one that it replaced.
+    /// The transaction with the same nonce that was replaced.
     pub replaced: Option<Tx>,
     /// Transactions that became executable, in the order of their nonces, including the new one.
     pub promoted: Vec<Tx>,
@@ -23,13 +23,13 @@ pub struct Added {
 /// Size of the pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStats {
-    /// Transactions.
+    /// The number of transactions.
     pub count: usize,
-    /// Executable transactions.
+    /// The number of executable transactions.
     pub executable: usize,
     /// Approximate size in memory, bytes.
     pub bytes: usize,
-    /// Senders.
+    /// The number of senders.
     pub senders: usize,
 }
 
@@ -40,19 +40,19 @@ pub struct SenderContent {
     pub sender: Address,
     /// Executable transactions by nonce.
     pub pending: Vec<Tx>,
-    /// Transactions behind a gap, by nonce.
+    /// Transactions that wait for a missing nonce, ordered by nonce.
     pub queued: Vec<Tx>,
 }
 
 impl SenderContent {
-    pub(super) fn new(sender: Address, queue: &Queue) -> Self {
-        let txs = |part: Range<'_, u64, Pooled>| -> Vec<Tx> {
+    pub(super) fn new(sender: Address, queue: &SenderQueue) -> Self {
+        let txs = |part: Range<'_, u64, PooledTx>| -> Vec<Tx> {
             part.map(|(_, pooled)| pooled.tx.clone()).collect()
         };
         Self {
             sender,
-            pending: txs(queue.txs.range(..queue.ready)),
-            queued: txs(queue.txs.range(queue.ready..)),
+            pending: txs(queue.txs.range(..queue.first_missing_nonce)),
+            queued: txs(queue.txs.range(queue.first_missing_nonce..)),
         }
     }
 }

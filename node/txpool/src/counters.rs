@@ -24,7 +24,7 @@ pub struct PoolCounters {
     dropped: Family<RefusalLabel, Counter>,
     /// Transactions whose execution was interrupted for the first time.
     pub marked_heavy: Counter,
-    /// Transactions set aside.
+    /// Transactions that were dropped for exceeding the limits of a block of their own.
     pub set_aside: Counter,
     /// Bytes of the journal's file.
     pub journal_bytes: Gauge<u64, AtomicU64>,

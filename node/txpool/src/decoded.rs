@@ -1,8 +1,9 @@
-//! Decoding, once for each transaction.
+//! A cache that lets the node decode each transaction only once.
 //!
-//! Recovering a sender costs more than everything else that a node does for a transfer. A block may bring a
-//! transaction before gossip does, and gossip may bring one that the pool refuses and a block includes all the same:
-//! what was decoded last is remembered, whether it is in the pool or not.
+//! Recovering the sender from the signature costs more than everything else that a node does for a
+//! transfer. The pool alone is not enough as a cache: a block may bring a transaction before gossip
+//! does, and gossip may bring one that the pool refuses but a block includes. So recently decoded
+//! transactions are kept, whether they are in the pool or not.
 
 #[cfg(test)]
 mod tests;
@@ -19,29 +20,30 @@ use alloy_primitives::{B256, keccak256};
 use axolotl_ledger::{Block, BlockError, Cores, Transaction, TransactionError, Tx};
 use parking_lot::Mutex;
 
-use super::{TxPool, queue::size_of};
+use super::{TxPool, queue::estimated_memory};
 
-/// Most memory of the transactions that are remembered, bytes: some 3,700 transfers, about a second of a busy chain, within
-/// which gossip and blocks bring the same ones.
-const DECODED_BYTES: usize = 4 << 20;
-/// Unknown transactions of a block for each thread that decodes them: starting a thread takes about as long as one of them.
-const DECODED_PER_THREAD: usize = 8;
+/// The cache's memory limit. It holds about 3,700 transfers, or one second of a busy chain, which
+/// is the time within which gossip and blocks bring the same transactions.
+const MAX_CACHE_BYTES: usize = 4 << 20;
+/// How many unknown transactions of a block justify one decoding thread. Starting a thread takes
+/// about as long as decoding one transaction.
+const TRANSACTIONS_PER_THREAD: usize = 8;
 
 /// The transactions that were decoded last.
 #[derive(Debug)]
-pub(super) struct Decoded {
-    newest: Mutex<Newest>,
+pub(super) struct DecodeCache {
+    newest: Mutex<CachedTransactions>,
     cores: Cores,
 }
 
 #[derive(Debug, Default)]
-struct Newest {
+struct CachedTransactions {
     by_hash: HashMap<B256, Tx>,
-    order: VecDeque<B256>,
+    insertion_order: VecDeque<B256>,
     bytes: usize,
 }
 
-impl Default for Decoded {
+impl Default for DecodeCache {
     fn default() -> Self {
         Self {
             newest: Mutex::default(),
@@ -50,32 +52,32 @@ impl Default for Decoded {
     }
 }
 
-impl Decoded {
+impl DecodeCache {
     fn get(&self, hash: &B256) -> Option<Tx> {
         self.newest.lock().by_hash.get(hash).cloned()
     }
 }
 
-impl Newest {
+impl CachedTransactions {
     fn insert(&mut self, tx: &Tx) {
         if self.by_hash.insert(tx.hash(), Arc::clone(tx)).is_some() {
             return;
         }
-        self.order.push_back(tx.hash());
-        self.bytes += size_of(tx);
-        while self.bytes > DECODED_BYTES
-            && let Some(oldest) = self.order.pop_front()
+        self.insertion_order.push_back(tx.hash());
+        self.bytes += estimated_memory(tx);
+        while self.bytes > MAX_CACHE_BYTES
+            && let Some(oldest) = self.insertion_order.pop_front()
         {
             if let Some(tx) = self.by_hash.remove(&oldest) {
-                self.bytes -= size_of(&tx);
+                self.bytes -= estimated_memory(&tx);
             }
         }
     }
 }
 
 impl TxPool {
-    /// Decodes a transaction and recovers its sender, unless that was done a moment ago. `hash` is that of its
-    /// encoding.
+    /// Decodes a transaction and recovers its sender, unless the result is cached. `hash` is the
+    /// hash of `raw`.
     ///
     /// # Errors
     /// See [`Transaction::decode`].
@@ -98,34 +100,36 @@ impl TxPool {
 
     fn decode_all(&self, raws: &[&[u8]]) -> Result<Vec<Tx>, BlockError> {
         let hashes: Vec<B256> = raws.iter().map(keccak256).collect();
-        let known = hashes.iter().map(|hash| self.get(hash));
-        let mut slots: Vec<Option<Tx>> = known.collect();
+        let mut slots: Vec<Option<Tx>> = hashes.iter().map(|hash| self.get(hash)).collect();
         let unknown: Vec<usize> = (0..raws.len())
             .filter(|index| slots[*index].is_none())
             .collect();
-        // Once the block is invalid, the others need not be decoded.
+
+        // One invalid transaction makes the block invalid, so the threads then skip the rest.
         let is_invalid = AtomicBool::new(false);
         let decode = |index: &usize| {
             if is_invalid.load(Relaxed) {
                 return None;
             }
-            let decoded = self.decode(&hashes[*index], raws[*index]);
-            decoded
+            self.decode(&hashes[*index], raws[*index])
                 .inspect_err(|_| is_invalid.store(true, Relaxed))
                 .ok()
         };
         let cores = self
             .decoded
             .cores
-            .for_work(unknown.len(), DECODED_PER_THREAD);
+            .for_work(unknown.len(), TRANSACTIONS_PER_THREAD);
         for (index, tx) in unknown.iter().zip(cores.map(&unknown, decode)) {
             slots[*index] = tx;
         }
-        let slots = slots.into_iter().enumerate();
+
         slots
+            .into_iter()
+            .enumerate()
             .map(|(index, slot)| match slot {
                 Some(tx) => Ok(tx),
-                // The one at fault is decoded again for its error.
+                // This transaction is invalid or was skipped above. Decode it here, to get the
+                // error of the first invalid one.
                 None => self
                     .decode(&hashes[index], raws[index])
                     .map_err(|source| BlockError::Transaction { index, source }),

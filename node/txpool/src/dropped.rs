@@ -1,21 +1,23 @@
 //! Transactions that left the pool without a block, and why.
 //!
-//! A client has the hashes of what was accepted: for the newest [`DROPPED_MAX`] the pool can say what became of them. Those
-//! whose nonce another transaction used are not here; the account's next nonce shows that.
+//! A client knows the hashes of its accepted transactions, and can ask why one was dropped. The
+//! pool remembers the newest [`DROPPED_MAX`]. A transaction whose nonce was used by another one is
+//! not recorded, because the account's next nonce shows that.
 
 use std::collections::{BTreeMap, HashMap};
 
 use alloy_primitives::B256;
 
-/// Dropped transactions that are remembered; the oldest is forgotten first. As many as clients may have in the pool by
-/// default ([`TxPoolLimits`](super::TxPoolLimits)), and some: none is forgotten at once when the pool is emptied.
+/// How many dropped transactions are remembered; the oldest is forgotten first. This is more than
+/// clients may have in the pool by default ([`TxPoolLimits`](super::TxPoolLimits)), so none of
+/// theirs is forgotten at once when the pool is emptied.
 pub const DROPPED_MAX: usize = 8_192;
 
 /// Why a transaction left the pool without a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum DropReason {
-    /// Another one took its place.
+    /// Another transaction with the same nonce replaced it.
     #[error("replaced by a transaction with the same nonce and a higher fee")]
     Replaced,
     /// The pool was full.
@@ -27,10 +29,10 @@ pub enum DropReason {
     /// The account lost its role, or the account rules no longer allow the transaction.
     #[error("its account is no longer permitted to send it")]
     NotPermitted,
-    /// Empty blocks passed while it was executable.
+    /// Too many empty blocks passed while it was executable.
     #[error("no block included it, though blocks had room")]
     GivenUp,
-    /// The gap before it was not closed.
+    /// An earlier nonce was missing for too long.
     #[error("an earlier nonce of its account was missing for too long")]
     Expired,
     /// It exceeded the limits of a block of its own.
@@ -42,7 +44,7 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    /// Stable name, for clients and metrics.
+    /// Returns the stable code, for clients and metrics.
     pub fn code(&self) -> &'static str {
         self.into()
     }
@@ -53,7 +55,7 @@ impl DropReason {
 pub struct Dropped {
     /// Its hash.
     pub hash: B256,
-    /// Why.
+    /// Why it was dropped.
     pub reason: DropReason,
 }
 
@@ -62,18 +64,22 @@ pub struct Dropped {
 pub(super) struct DroppedSet {
     reasons: HashMap<B256, (DropReason, u64)>,
     by_age: BTreeMap<u64, B256>,
-    clock: u64,
-    /// Those that were not reported yet: of one change of the pool.
+    /// Numbers the insertions. `reasons` and `by_age` hold each entry's number.
+    insertion_count: u64,
+    /// The transactions dropped by the current change of the pool, until they are logged and
+    /// counted.
     unreported: Vec<Dropped>,
 }
 
 impl DroppedSet {
     pub(super) fn insert(&mut self, hash: B256, reason: DropReason) {
         self.unreported.push(Dropped { hash, reason });
+
         self.remove(&hash);
-        self.clock += 1;
-        self.reasons.insert(hash, (reason, self.clock));
-        self.by_age.insert(self.clock, hash);
+        self.insertion_count += 1;
+        self.reasons.insert(hash, (reason, self.insertion_count));
+        self.by_age.insert(self.insertion_count, hash);
+
         if self.by_age.len() > DROPPED_MAX
             && let Some((_, oldest)) = self.by_age.pop_first()
         {
@@ -83,8 +89,8 @@ impl DroppedSet {
 
     /// Forgets a transaction that is in the pool again, or in a block.
     pub(super) fn remove(&mut self, hash: &B256) {
-        if let Some((_, age)) = self.reasons.remove(hash) {
-            self.by_age.remove(&age);
+        if let Some((_, insertion_number)) = self.reasons.remove(hash) {
+            self.by_age.remove(&insertion_number);
         }
     }
 
@@ -92,7 +98,7 @@ impl DroppedSet {
         self.reasons.get(hash).map(|(reason, _)| *reason)
     }
 
-    /// Takes those that were dropped since the last call.
+    /// Takes the transactions that were dropped since the last call.
     pub(super) fn take_unreported(&mut self) -> Vec<Dropped> {
         std::mem::take(&mut self.unreported)
     }

@@ -1,16 +1,17 @@
 //! The bound for senders of [heavy](crate::interrupted) transactions.
 //!
-//! The chain takes at most one of those in three blocks, so the ordinary bounds would accept hours of work. Only execution shows
-//! that a transaction is heavy. So the bound holds for a sender whose last or next transaction is.
+//! The chain includes at most one heavy transaction in three blocks, so the ordinary limits would
+//! accept hours of work. Only execution shows that a transaction is heavy, so this limit applies to
+//! each sender whose last or next transaction is known to be heavy.
 
 use std::collections::BTreeMap;
 
 use alloy_primitives::Address;
 
-/// Places that such senders share: a few minutes of heavy blocks.
+/// How many pooled transactions all heavy senders share: a few minutes of heavy blocks.
 pub(crate) const HEAVY_PLACES: usize = 64;
 
-/// The nonce of each such sender's latest heavy transaction.
+/// The nonce of each heavy sender's latest heavy transaction.
 #[derive(Debug, Default)]
 pub(crate) struct HeavySenders(BTreeMap<Address, u64>);
 
@@ -24,10 +25,11 @@ impl HeavySenders {
         self.0.contains_key(sender) && count >= (HEAVY_PLACES / self.0.len()).max(1)
     }
 
-    /// Forgets senders that have left the pool, or whose last final transaction was an ordinary one.
+    /// Forgets senders that have left the pool, or whose last final transaction was an ordinary
+    /// one.
     pub(crate) fn retain(&mut self, next_nonce: impl Fn(&Address) -> Option<u64>) {
-        self.0.retain(|sender, heavy| {
-            next_nonce(sender).is_some_and(|next| next <= heavy.saturating_add(1))
+        self.0.retain(|sender, heavy_nonce| {
+            next_nonce(sender).is_some_and(|next| next <= heavy_nonce.saturating_add(1))
         });
     }
 }

@@ -1,19 +1,22 @@
 //! Transactions whose execution did not end in the time that a block may take.
 //!
-//! Such a transaction is *heavy*: it stays in the pool, ordinary blocks pass it over ([`super::best`]), and it waits for a
-//! block of its own. If it exceeds the limits there too, it is *set aside*: it leaves the pool, and neither gossip, nor the
-//! journal, nor a client can add it again while its hash is remembered. A faster validator may still include it, so the
-//! transactions behind it stay queued. It is forgotten when its nonce is used.
+//! Such a transaction is *heavy*: it stays in the pool, ordinary blocks pass it over
+//! ([`super::best`]), and it waits for a block of its own. If it exceeds the limits there too, it
+//! is *set aside*: it leaves the pool, and neither gossip, nor the journal, nor a client can add it
+//! again while its hash is remembered. A faster validator may still include it, so the transactions
+//! behind it stay queued. It is forgotten when its nonce is used.
 //!
-//! Keyed by hash and not part of the pooled transaction: one that was evicted and returns by gossip keeps its standing.
+//! The status is kept by hash, apart from the pooled transaction, so that a transaction that is
+//! evicted and returns by gossip keeps it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use alloy_primitives::{Address, B256};
 
-/// Interrupted transactions that are remembered; beyond that the one interrupted first is forgotten,
-/// and is tried again. A hash costs its sender a signature and this node at most one time
-/// budget, of which a minute has a few hundred: this many are more than ten minutes of nothing else.
+/// How many interrupted transactions are remembered. Beyond that, the oldest is forgotten and may
+/// be tried again. Each entry costs its sender a signature, and this node at most one block's time
+/// budget. A minute has a few hundred such budgets, so filling the set takes more than ten minutes
+/// of doing nothing else.
 pub const INTERRUPTED_MAX: usize = 4_096;
 
 /// Status of an interrupted transaction.
@@ -44,16 +47,18 @@ pub(super) struct InterruptedSet {
     by_hash: HashMap<B256, (Interrupted, u64)>,
     by_nonce: BTreeSet<(Address, u64, B256)>,
     by_age: BTreeMap<u64, B256>,
-    clock: u64,
+    /// Numbers the insertions. `by_hash` and `by_age` hold each entry's number.
+    insertion_count: u64,
 }
 
 impl InterruptedSet {
     pub(super) fn insert(&mut self, new: Interrupted) {
         self.remove(&new.hash);
-        self.clock += 1;
-        self.by_hash.insert(new.hash, (new, self.clock));
+        self.insertion_count += 1;
+        self.by_hash.insert(new.hash, (new, self.insertion_count));
         self.by_nonce.insert((new.sender, new.nonce, new.hash));
-        self.by_age.insert(self.clock, new.hash);
+        self.by_age.insert(self.insertion_count, new.hash);
+
         if self.by_age.len() > INTERRUPTED_MAX
             && let Some((_, oldest)) = self.by_age.pop_first()
         {
@@ -62,24 +67,26 @@ impl InterruptedSet {
     }
 
     fn remove(&mut self, hash: &B256) {
-        if let Some((gone, age)) = self.by_hash.remove(hash) {
-            self.by_nonce.remove(&(gone.sender, gone.nonce, gone.hash));
-            self.by_age.remove(&age);
+        if let Some((removed, insertion_number)) = self.by_hash.remove(hash) {
+            self.by_nonce
+                .remove(&(removed.sender, removed.nonce, removed.hash));
+            self.by_age.remove(&insertion_number);
         }
     }
 
     /// Removes a sender's transactions with nonces below `next`.
-    pub(super) fn nonces_used(&mut self, sender: Address, next: u64) {
+    pub(super) fn forget_nonces_below(&mut self, sender: Address, next: u64) {
         if self.by_hash.is_empty() {
             return;
         }
-        let used = (sender, 0, B256::ZERO)..(sender, next, B256::ZERO);
-        let used: Vec<B256> = self
+
+        let used_nonces = (sender, 0, B256::ZERO)..(sender, next, B256::ZERO);
+        let stale_hashes: Vec<B256> = self
             .by_nonce
-            .range(used)
+            .range(used_nonces)
             .map(|(_, _, hash)| *hash)
             .collect();
-        for hash in used {
+        for hash in stale_hashes {
             self.remove(&hash);
         }
     }

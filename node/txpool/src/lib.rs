@@ -6,7 +6,8 @@
 //! refused.
 //!
 //! Each transaction that enters the pool is appended to a [`journal`], from which it is restored
-//! after a restart. A transaction whose execution does not end in time waits for a block of its own: [`interrupted`].
+//! after a restart. A transaction whose execution does not end in time waits for a block of its
+//! own: [`interrupted`].
 
 mod backlog;
 pub mod best;
@@ -58,35 +59,36 @@ pub use limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
 pub use waiting::{WaitReason, WaitingPage};
 
-use decoded::Decoded;
+use decoded::DecodeCache;
 use journal::Journal;
 
-/// New transactions that a slow subscriber may lag behind; beyond that it misses the oldest.
+/// How many transactions a slow subscriber may lag behind before it misses the oldest.
 pub const NEW_TRANSACTIONS_CAPACITY: usize = 4_096;
 
-/// The pool, shared. Clones are handles of the same one.
+/// A handle to the shared pool. Clones refer to the same pool.
 #[derive(Clone, Debug)]
 pub struct TxPool {
     spec: Arc<ChainSpec>,
     pool: Arc<Mutex<Pool>>,
-    decoded: Arc<Decoded>,
-    new: broadcast::Sender<Tx>,
+    decoded: Arc<DecodeCache>,
+    new_transactions: broadcast::Sender<Tx>,
     changed: Arc<Notify>,
-    /// Whether the last [`work`](Self::work) found an ordinary transaction: its caller need not be woken for more.
+    /// Whether the last call of [`work`](Self::work) found an ordinary transaction. If so, its
+    /// caller need not be woken for further ones.
     has_work: Arc<AtomicBool>,
     /// Age of the pool when a transaction last became executable, microseconds.
-    last_arrival: Arc<AtomicU64>,
-    /// Number of the fork that the next block follows, as far as records say.
-    fork: Arc<AtomicU64>,
+    last_executable_at_micros: Arc<AtomicU64>,
+    /// The number of the next block's fork, according to the epoch records.
+    fork_number: Arc<AtomicU64>,
     /// Parameters of the next block.
     params: Arc<RwLock<ChainParams>>,
     counters: PoolCounters,
     journal: Option<Journal>,
-    created: Instant,
+    created_at: Instant,
 }
 
 impl TxPool {
-    /// An empty pool without a journal.
+    /// Creates an empty pool without a journal.
     pub fn new(spec: Arc<ChainSpec>, limits: TxPoolLimits) -> Self {
         let mut pool = Pool::new(limits, spec.base_fee_floor);
         pool.follow_gas_limit(spec.genesis_params().gas_limit);
@@ -95,20 +97,20 @@ impl TxPool {
             spec,
             pool: Arc::new(Mutex::new(pool)),
             decoded: Arc::default(),
-            new: broadcast::Sender::new(NEW_TRANSACTIONS_CAPACITY),
+            new_transactions: broadcast::Sender::new(NEW_TRANSACTIONS_CAPACITY),
             changed: Arc::new(Notify::new()),
             has_work: Arc::default(),
-            last_arrival: Arc::default(),
-            fork: Arc::new(AtomicU64::new(Fork::default().0)),
+            last_executable_at_micros: Arc::default(),
+            fork_number: Arc::new(AtomicU64::new(Fork::default().0)),
             counters: PoolCounters::default(),
             journal: None,
-            created: Instant::now(),
+            created_at: Instant::now(),
         }
     }
 
     /// Returns an empty pool with the journal at `path`, and the contents of the journal. The
-    /// caller [`add`](Self::add)s the transactions again, as [`TxOrigin::Returned`], and passes those
-    /// that are left to [`set_waiting`](Self::set_waiting): the journal keeps them.
+    /// caller [`add`](Self::add)s the transactions again, as [`TxOrigin::Returned`], and passes
+    /// those that are left to [`set_waiting`](Self::set_waiting): the journal keeps them.
     pub fn open(
         spec: Arc<ChainSpec>,
         limits: TxPoolLimits,
@@ -128,42 +130,48 @@ impl TxPool {
         (txpool, recovered)
     }
 
-    /// Refuses a client's transaction for which there is no room. This needs no signature check, which costs more
-    /// than everything else that is done for a refused transaction.
+    /// Refuses a client's transaction for which there is no room. This needs no signature check,
+    /// which costs more than everything else that is done for a refused transaction.
     ///
     /// # Errors
     /// [`TxPoolError::Full`].
     pub fn check_room(&self, raw: &[u8], client: Option<ClientPath>) -> Result<(), TxPoolError> {
         let pool = self.pool.lock();
-        if pool.room().is_open() || client.is_some_and(|client| pool.has_reserve_for(client, false))
-        {
+        let has_room = pool.room().is_open()
+            || client.is_some_and(|client| pool.has_reserve_for(client, false));
+        if has_room {
             return Ok(());
         }
         drop(pool);
         self.check_priority(raw)
     }
 
-    /// As [`Self::check_room`] when there is no room: a transaction passes only if it pays more, is known or may close a gap.
+    /// Checks a client's transaction as if there were no room. It passes only if it outbids the
+    /// cheapest transaction, is already known, or may close a nonce gap.
     ///
     /// # Errors
     /// [`TxPoolError::Full`].
     pub fn check_priority(&self, raw: &[u8]) -> Result<(), TxPoolError> {
-        // The complete check names what is wrong with bytes that are no transaction, and what is known already.
+        // Let malformed and known transactions pass, so that the full check can refuse them with a
+        // more precise error.
         let Some((fees, nonce)) = FeeCaps::read_with_nonce(raw) else {
             return Ok(());
         };
+
         let hash = keccak256(raw);
         let pool = self.pool.lock();
         if pool.room().is_outbid_by(fees) || pool.knows(&hash) || pool.has_gap_at(nonce) {
             return Ok(());
         }
         drop(pool);
+
         self.counters.refused(TxPoolError::Full.code());
         Err(TxPoolError::Full)
     }
 
-    /// Refuses a client's transaction that is in the pool, whose signature was therefore checked. It is this node's own
-    /// from now on: the node that accepted it first may be gone.
+    /// Refuses a client's transaction that is already in the pool, so that its signature is not
+    /// checked twice. This node also [adopts](Self::adopt) the transaction, because the node that
+    /// first accepted it may be gone.
     ///
     /// # Errors
     /// [`TxPoolError::AlreadyKnown`].
@@ -179,7 +187,7 @@ impl TxPool {
         *self.params.read()
     }
 
-    /// Checks the length of an encoded transaction, before its signatures are.
+    /// Checks the length of an encoded transaction. Call this before verifying its signatures.
     ///
     /// # Errors
     /// See [`Transaction::check_size`].
@@ -187,25 +195,29 @@ impl TxPool {
         Transaction::check_size(raw, self.params().max_transaction_bytes)
     }
 
-    /// Checks a transaction against the chain and the rules of the next block, which is built now.
+    /// Checks a transaction against the chain, and against the rules of a block built at this
+    /// moment.
     ///
     /// # Errors
     /// The reason why no block at these rules can hold it.
     fn check(&self, tx: &Transaction) -> Result<(), TxPoolError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.map_or(0, |since| since.as_secs());
-        let by_time = self.spec.rules_at(now);
-        let by_record = Rules::of_fork(Fork(self.fork.load(Relaxed)));
-        let (rules, params) = (
-            by_record.map_or(by_time, |rules| rules.max(by_time)),
-            self.params(),
-        );
+        // A fork is activated by its time or by an epoch record. The newer rules apply.
+        let unix_seconds = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_secs());
+        let rules_by_time = self.spec.rules_at(unix_seconds);
+        let rules_by_record = Rules::of_fork(Fork(self.fork_number.load(Relaxed)));
+        let rules = rules_by_record.map_or(rules_by_time, |rules| rules.max(rules_by_time));
+
+        let params = self.params();
         tx.check_static(&self.spec, rules, &params)?;
-        let (fee_cap, floor) = (tx.max_fee_per_gas(), params.base_fee_floor);
-        match fee_cap < floor.into() {
-            true => Err(TxPoolError::Underpriced { fee_cap, floor }),
-            false => Ok(()),
+
+        let fee_cap = tx.max_fee_per_gas();
+        let floor = params.base_fee_floor;
+        if fee_cap < floor.into() {
+            return Err(TxPoolError::Underpriced { fee_cap, floor });
         }
+        Ok(())
     }
 
     /// Returns whether the next block has account rules.
@@ -227,7 +239,8 @@ impl TxPool {
         self.counters.refused(code);
     }
 
-    /// Removes a transaction that the account rules no longer allow. Those behind it are queued.
+    /// Removes a transaction that the account rules no longer allow. The sender's later
+    /// transactions become queued.
     pub fn drop_not_permitted(&self, hash: &B256) {
         self.change(|pool| pool.remove_because(hash, DropReason::NotPermitted));
     }
@@ -237,17 +250,18 @@ impl TxPool {
         self.pool.lock().newest_arrival()
     }
 
-    /// Returns at most so many transactions from this sender and nonce on, in that order, that have
-    /// been in the pool since this arrival or longer.
-    pub fn waiting_since(&self, arrival: u64, from: (Address, u64), most: usize) -> Vec<Tx> {
+    /// Returns up to `max_count` transactions whose arrival number is at most `arrival`, ordered by
+    /// sender and nonce, starting at `from`.
+    pub fn waiting_since(&self, arrival: u64, from: (Address, u64), max_count: usize) -> Vec<Tx> {
         let pool = self.pool.lock();
         pool.starting_at(from.0, from.1)
             .filter_map(|tx| pool.get_if_arrived_by(&tx.hash(), arrival))
-            .take(most)
+            .take(max_count)
             .collect()
     }
 
-    /// Checks transactions against these parameters from now on, and drops those in the pool that they exclude.
+    /// Checks transactions against these parameters from now on, and drops those in the pool that
+    /// they exclude.
     pub fn follow_params(&self, params: ChainParams) {
         if self.params() == params {
             return;
@@ -274,9 +288,10 @@ impl TxPool {
         self.pool.lock().tip_to_beat(base_fee)
     }
 
-    /// Checks new transactions against the rules of this fork, or of a later one whose time has come.
+    /// Checks new transactions against the rules of this fork, or of a later one whose time has
+    /// come.
     pub fn follow_fork(&self, fork: Fork) {
-        self.fork.store(fork.0, Relaxed);
+        self.fork_number.store(fork.0, Relaxed);
     }
 
     /// Adds a transaction. `sender` is its sender's account at the head.
@@ -287,8 +302,8 @@ impl TxPool {
     /// # Errors
     /// The reason why the transaction was refused, with geth's message.
     pub fn add(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
-        let added = self.admit(tx, origin, sender);
-        added.inspect_err(|refusal| self.counters.refused(refusal.code()))
+        self.admit(tx, origin, sender)
+            .inspect_err(|refusal| self.counters.refused(refusal.code()))
     }
 
     fn admit(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
@@ -296,23 +311,28 @@ impl TxPool {
             return Err(TxPoolError::AlreadyKnown);
         }
         self.check(&tx)?;
-        if matches!(origin, TxOrigin::Local | TxOrigin::Client(_))
-            && let Some(journal) = &self.journal
-        {
+
+        // A client's transaction needs a working journal. A peer's is in the journal of the node
+        // that accepted it.
+        let is_from_client = matches!(origin, TxOrigin::Local | TxOrigin::Client(_));
+        if is_from_client && let Some(journal) = &self.journal {
             journal.check()?;
         }
+
         let added = self.change(|pool| pool.add(Arc::clone(&tx), origin, sender))?;
-        if origin != TxOrigin::Returned
-            && let Some(journal) = &self.journal
-        {
+
+        let is_new = origin != TxOrigin::Returned;
+        if is_new && let Some(journal) = &self.journal {
             journal.push_transaction(&tx);
         }
-        self.announce(&added.promoted, origin != TxOrigin::Returned);
+        self.announce(&added.promoted, is_new);
         Ok(added)
     }
 
-    /// Applies a sender's state that was read after its transaction was queued. A block may have closed the gap between the earlier
-    /// read and [`Self::add`]; the transaction would wait for the next block, and the sender's pending nonce would be too low.
+    /// Applies a sender's state that was read after its transaction was queued. A block may have
+    /// closed the nonce gap after the state for [`Self::add`] was read. Without this call, the
+    /// transaction would stay queued until the next block, and the sender's pending nonce would be
+    /// too low.
     pub fn advance(&self, sender: &Address, state: SenderState) {
         let promoted = self.change(|pool| pool.advance(sender, state));
         self.announce(&promoted, true);
@@ -320,15 +340,19 @@ impl TxPool {
 
     /// Wakes the engine for transactions that became executable, and tells subscribers of new ones.
     fn announce(&self, promoted: &[Tx], are_new: bool) {
-        for tx in promoted.iter().filter(|_| are_new) {
-            // An error means that there is no subscriber.
-            let _ = self.new.send(Arc::clone(tx));
-        }
         if promoted.is_empty() {
             return;
         }
-        let age = u64::try_from(self.created.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.last_arrival.store(age, Relaxed);
+
+        if are_new {
+            for tx in promoted {
+                // An error only means that there is no subscriber.
+                let _ = self.new_transactions.send(Arc::clone(tx));
+            }
+        }
+
+        let age_micros = u64::try_from(self.created_at.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.last_executable_at_micros.store(age_micros, Relaxed);
         if !self.has_work.load(Relaxed) {
             self.changed.notify_one();
         }
@@ -336,16 +360,17 @@ impl TxPool {
 
     /// Returns the time since a transaction last became executable.
     pub fn quiet(&self) -> Duration {
-        let last = Duration::from_micros(self.last_arrival.load(Relaxed));
-        self.created.elapsed().saturating_sub(last)
+        let last = Duration::from_micros(self.last_executable_at_micros.load(Relaxed));
+        self.created_at.elapsed().saturating_sub(last)
     }
 
-    /// Changes the pool, and reports what it dropped.
+    /// Applies `change` to the pool, then logs and counts the transactions that it dropped.
     fn change<T>(&self, change: impl FnOnce(&mut Pool) -> T) -> T {
         let (outcome, dropped) = {
             let mut pool = self.pool.lock();
             (change(&mut pool), pool.dropped.take_unreported())
         };
+
         for Dropped { hash, reason } in dropped {
             tracing::debug!(%hash, code = reason.code(), %reason, "a transaction left the pool without a block");
             self.counters.dropped(reason.code());
@@ -368,43 +393,45 @@ impl TxPool {
         self.journal.as_ref().map_or(Ok(()), Journal::flush)
     }
 
-    /// Sets the transactions of the journal that are not in the pool yet; the journal drops the
-    /// others when they leave the pool.
-    pub fn set_waiting(&self, left: Vec<Tx>) {
+    /// Sets the recovered transactions that are not in the pool yet, so that the journal keeps
+    /// them. The journal drops any other transaction once it has left the pool.
+    pub fn set_waiting(&self, remaining: Vec<Tx>) {
         if let Some(journal) = &self.journal {
-            journal.set_waiting(left);
+            journal.set_waiting(remaining);
         }
     }
 
-    /// Lets a transaction wait for a block of its own. Returns whether it is in the pool.
+    /// Marks a transaction as heavy, so that it waits for a block of its own. Returns whether it is
+    /// in the pool.
     pub fn mark_heavy(&self, hash: &B256) -> bool {
-        let Some(noted) = self.pool.lock().mark_heavy(hash) else {
+        let Some(interruption) = self.pool.lock().mark_heavy(hash) else {
             return false;
         };
-        tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction is too slow for an ordinary block; it gets one of its own");
+        tracing::info!(%hash, sender = %interruption.sender, nonce = interruption.nonce, "a transaction is too slow for an ordinary block; it gets one of its own");
         self.counters.marked_heavy.inc();
         if let Some(journal) = &self.journal {
-            journal.push_interrupted(noted);
+            journal.push_interrupted(interruption);
         }
         true
     }
 
-    /// Records that a transaction gets a block of its own, whichever node found it heavy: see [`Pool::bound_sender_of`].
+    /// Limits the sender of a heavy transaction, whichever node found it heavy: see
+    /// [`Pool::bound_sender_of`].
     pub fn bound_sender_of(&self, hash: &B256) {
         self.pool.lock().bound_sender_of(hash);
     }
 
     /// Removes a transaction from the pool, and refuses it until its nonce is used or its hash is
-    /// forgotten ([`interrupted::INTERRUPTED_MAX`]). Those behind it are queued. Returns whether it was
-    /// there.
+    /// forgotten ([`interrupted::INTERRUPTED_MAX`]). The sender's later transactions become queued.
+    /// Returns whether the transaction was in the pool.
     pub fn set_aside(&self, hash: &B256) -> bool {
-        let Some(noted) = self.change(|pool| pool.set_aside(hash)) else {
+        let Some(interruption) = self.change(|pool| pool.set_aside(hash)) else {
             return false;
         };
-        tracing::warn!(%hash, sender = %noted.sender, nonce = noted.nonce, "{}", TxPoolError::SetAside);
+        tracing::warn!(%hash, sender = %interruption.sender, nonce = interruption.nonce, "{}", TxPoolError::SetAside);
         self.counters.set_aside.inc();
         if let Some(journal) = &self.journal {
-            journal.push_interrupted(noted);
+            journal.push_interrupted(interruption);
         }
         true
     }
@@ -414,16 +441,17 @@ impl TxPool {
         self.pool.lock().next_heavy(base_fee)
     }
 
-    /// Holds no empty block against a transaction for this long. Only the leader knows which ones wait for a heavy block.
+    /// Stops counting empty blocks towards dropping a transaction, for the given time. Only the
+    /// leader knows which transactions wait for a heavy block.
     pub fn excuse_empty_blocks(&self, time: Duration) {
         self.pool
             .lock()
-            .excuse_empty_blocks(self.created.elapsed() + time);
+            .excuse_empty_blocks(self.created_at.elapsed() + time);
     }
 
     /// Returns the hashes of the transactions that were set aside last.
-    pub fn last_set_aside(&self, most: usize) -> Vec<B256> {
-        self.pool.lock().last_set_aside(most)
+    pub fn last_set_aside(&self, max_count: usize) -> Vec<B256> {
+        self.pool.lock().last_set_aside(max_count)
     }
 
     /// Returns whether a transaction waits for a block of its own.
@@ -436,19 +464,20 @@ impl TxPool {
         &self.counters
     }
 
-    /// The transaction with this hash, if it is in the pool.
+    /// Returns the transaction with this hash, if it is in the pool.
     pub fn get(&self, hash: &B256) -> Option<Tx> {
         self.pool.lock().get(hash)
     }
 
-    /// Returns how far blocks have come through the arrivals in this pool: see [`Pool::reached`].
+    /// Returns the arrival number that blocks have reached: see [`Pool::reached`].
     pub fn reached(&self) -> u64 {
         self.pool.lock().reached()
     }
 
-    /// Transactions of this node's clients that blocks should have included: see [`Pool::own_before`].
-    pub fn own_before(&self, arrival: u64, most: usize) -> Vec<Tx> {
-        self.pool.lock().own_before(arrival, most)
+    /// Returns transactions of this node's clients that blocks should have included: see
+    /// [`Pool::own_before`].
+    pub fn own_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
+        self.pool.lock().own_before(arrival, max_count)
     }
 
     /// Returns whether the transaction is in the pool.
@@ -456,18 +485,19 @@ impl TxPool {
         self.pool.lock().contains(hash)
     }
 
-    /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set aside: known
-    /// transactions from gossip are dropped by hash, before their signature is checked.
+    /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set
+    /// aside: known transactions from gossip are dropped by hash, before their signature is
+    /// checked.
     pub fn knows(&self, hash: &B256) -> bool {
         self.pool.lock().knows(hash)
     }
 
-    /// The nonce after the executable transactions of an account, if it has any.
+    /// Returns the nonce after an account's executable transactions, if it has any.
     pub fn pending_nonce(&self, sender: &Address) -> Option<u64> {
         self.pool.lock().pending_nonce(sender)
     }
 
-    /// Transactions for a block with this base fee, best first.
+    /// Returns the transactions for a block with this base fee, best first.
     pub fn best(&self, base_fee: u64) -> BestTransactions {
         BestTransactions::new(Arc::clone(&self.pool), base_fee)
     }
@@ -476,7 +506,7 @@ impl TxPool {
     pub fn work(&self, base_fee: u64) -> PoolWork {
         let pool = self.pool.lock();
         let found = pool.work(base_fee);
-        // Stored under the lock, so that it is seen with the next transaction that is added.
+        // Store the flag under the lock, so that the thread that adds the next transaction sees it.
         self.has_work.store(found == PoolWork::Ordinary, Relaxed);
         found
     }
@@ -485,7 +515,7 @@ impl TxPool {
     pub fn on_block(&self, txs: &[Tx], state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
         self.change(|pool| {
             pool.on_block(txs, state, base_fee);
-            let now = self.created.elapsed();
+            let now = self.created_at.elapsed();
             pool.measure_throughput(now, txs.len());
             pool.expire(now);
         });
@@ -496,22 +526,24 @@ impl TxPool {
         self.change(|pool| pool.on_jump(state, base_fee));
     }
 
-    /// Everything in the pool, by sender.
+    /// Returns all transactions, grouped by sender.
     pub fn content(&self) -> Vec<SenderContent> {
         self.pool.lock().content()
     }
 
-    /// Returns at most so many transactions from this sender and nonce on, in that order.
-    pub fn starting_at(&self, sender: Address, nonce: u64, most: usize) -> Vec<Tx> {
+    /// Returns up to `max_count` transactions, ordered by sender and nonce, starting at the given
+    /// ones.
+    pub fn starting_at(&self, sender: Address, nonce: u64, max_count: usize) -> Vec<Tx> {
         self.pool
             .lock()
             .starting_at(sender, nonce)
-            .take(most)
+            .take(max_count)
             .cloned()
             .collect()
     }
 
-    /// Makes a transaction this node's own, so that it reminds leaders of it. Returns whether it is in the pool.
+    /// Treats a transaction as if a client of this node had sent it, so that the node resends it to
+    /// leaders that miss it. Returns whether it is in the pool.
     pub fn adopt(&self, hash: &B256) -> bool {
         self.pool.lock().adopt(hash)
     }
@@ -526,12 +558,12 @@ impl TxPool {
         self.pool.lock().waiting(offset, limit, base_fee)
     }
 
-    /// Transactions in the pool.
+    /// Returns the number of transactions in the pool.
     pub fn len(&self) -> usize {
         self.pool.lock().len()
     }
 
-    /// Returns whether there is none.
+    /// Returns whether the pool is empty.
     pub fn is_empty(&self) -> bool {
         self.pool.lock().is_empty()
     }
@@ -543,12 +575,13 @@ impl TxPool {
 
     /// Subscribes to transactions that become executable. Bounded by [`NEW_TRANSACTIONS_CAPACITY`].
     pub fn subscribe_new(&self) -> broadcast::Receiver<Tx> {
-        self.new.subscribe()
+        self.new_transactions.subscribe()
     }
 
-    /// Returns the notification that a transaction became executable after [`work`](Self::work)
-    /// found no ordinary one: under load a listener that has work is not woken for each. It holds one permit, so it is for one
-    /// listener, which asks again after each block.
+    /// Returns a notification that fires when a transaction becomes executable after
+    /// [`work`](Self::work) found no ordinary one. Under load, a listener that already has work is
+    /// thus not woken for each transaction. The notification holds one permit, so it serves a
+    /// single listener, which must call `work` again after each block.
     pub fn changed(&self) -> Arc<Notify> {
         Arc::clone(&self.changed)
     }

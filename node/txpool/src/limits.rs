@@ -7,37 +7,42 @@ use axolotl_shares::ClientPath;
 
 use super::journal::JournalFailure;
 
-/// Bounds of the pool. Each names what happens beyond it.
+/// The limits of the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxPoolLimits {
-    /// Transactions in all: the cheapest last one of a sender makes room for a dearer newcomer.
+    /// The total number of transactions. At the limit, a new transaction evicts the cheapest of the
+    /// senders' last transactions, if it pays more.
     pub max_count: usize,
-    /// Memory in all, bytes, estimated: as above.
+    /// The total estimated memory, in bytes. It is enforced like `max_count`.
     pub max_bytes: usize,
-    /// Further memory, bytes, within which both bounds grow in proportion to a gas limit above the default.
+    /// Extra memory, in bytes. Within it, `max_count` and `max_bytes` grow in proportion to a gas
+    /// limit above the default.
     pub growth_bytes: usize,
-    /// Transactions of one sender: more are refused, except those that its queued ones wait for.
+    /// The number of transactions of one sender. More are refused, except those that the sender's
+    /// queued transactions wait for.
     pub max_per_sender: usize,
     /// How far a nonce may lie above the account's: further ones are refused.
     pub max_nonce_gap: u64,
 }
 
-/// The part of the pool that clients of this node may fill is one over this number: by default about five blocks
-/// of transfers. The rest is for what other nodes have accepted by then: refusing that leaves gaps
-/// in the nonces of its senders, and room in blocks.
-const CLIENTS_PART: usize = 4;
+/// The pool's capacity divided by this number is what this node's clients may fill: by default
+/// about five blocks of transfers. The rest is for transactions that other nodes have accepted.
+/// Refusing those would leave gaps in their senders' nonces, and unused space in blocks.
+const CLIENT_PLACES_DIVISOR: usize = 4;
 
 impl TxPoolLimits {
     /// Returns the pool's memory at the highest gas limit, bytes.
-    pub(crate) const fn grown_bytes(&self) -> usize {
+    pub(crate) const fn max_grown_bytes(&self) -> usize {
         self.max_bytes + self.growth_bytes
     }
 
     /// Returns the bounds at a gas limit.
     pub(crate) fn at_gas_limit(self, gas_limit: u64) -> Self {
-        let by_gas = gas_limit as f64 / DEFAULT_GAS_LIMIT as f64;
-        let by_memory = self.grown_bytes() as f64 / self.max_bytes as f64;
-        let scale = |bound: usize| (bound as f64 * by_gas.min(by_memory).max(1.0)) as usize;
+        let gas_ratio = gas_limit as f64 / DEFAULT_GAS_LIMIT as f64;
+        let max_memory_ratio = self.max_grown_bytes() as f64 / self.max_bytes as f64;
+        let growth_factor = gas_ratio.min(max_memory_ratio).max(1.0);
+        let scale = |bound: usize| (bound as f64 * growth_factor) as usize;
+
         Self {
             max_count: scale(self.max_count),
             max_bytes: scale(self.max_bytes),
@@ -46,9 +51,10 @@ impl TxPoolLimits {
         }
     }
 
-    /// Executable transactions beyond which a client's must pay more than the cheapest of them.
-    pub(crate) fn for_clients(&self) -> usize {
-        (self.max_count / CLIENTS_PART).max(1)
+    /// Returns the number of executable transactions beyond which a client's transaction must
+    /// outbid the cheapest of them.
+    pub(crate) fn client_places(&self) -> usize {
+        (self.max_count / CLIENT_PLACES_DIVISOR).max(1)
     }
 }
 
@@ -73,8 +79,8 @@ pub enum TxOrigin {
     Client(ClientPath),
     /// Another node.
     Peer,
-    /// This node's journal: it was in the pool before. Followers of the pool are not notified again, and
-    /// it is not written again.
+    /// This node's journal. The transaction was in the pool before, so subscribers are not notified
+    /// again, and it is not written to the journal again.
     Returned,
 }
 
@@ -90,13 +96,14 @@ pub struct SenderState {
 }
 
 impl SenderState {
-    /// Checks whether the account may send a transaction, which is its own.
+    /// Checks whether the account's role allows it to send `tx`.
     pub(crate) fn permits(&self, tx: &Transaction) -> Result<(), TransactionError> {
         self.role.check(tx.sender(), tx.is_create())
     }
 }
 
-/// Why a transaction was refused. The messages are geth's where geth has one: clients match on them.
+/// Why a transaction was refused. The messages are geth's where geth has one: clients match on
+/// them.
 #[derive(
     Clone, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr, strum::VariantNames,
 )]
@@ -183,7 +190,7 @@ pub enum TxPoolError {
 }
 
 impl TxPoolError {
-    /// Stable name, for clients and tools.
+    /// Returns the stable code, for clients and tools.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Invalid(error) => error.code(),
@@ -191,7 +198,8 @@ impl TxPoolError {
         }
     }
 
-    /// Returns whether another head, or a pool with more room, may take the same transaction.
+    /// Returns whether the same transaction might be accepted at another head, or when the pool has
+    /// more room.
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Invalid(error) => !error.is_final(),

@@ -3,15 +3,16 @@
 //! Each sender has a queue ordered by nonce. Its *executable* part is the run of nonces that begins
 //! at the account's next one; what lies behind a gap is *queued*. Two indexes order the senders:
 //!
-//! - `heads`: the first executable transaction of each, by what it pays, best first; blocks are filled
-//!   from here (see [`super::best`]).
-//! - `tails`: the last transaction of each, by [`Rank`](super::queue::Rank), then the cheapest first; room is made
-//!   from here, so that a sender never loses a nonce in the middle.
+//! - `heads` holds each sender's first executable transaction, highest price first. Blocks are
+//!   filled from this index (see [`super::best`]).
+//! - `tails` holds each sender's last transaction, by [`EvictionRank`](super::queue::EvictionRank)
+//!   and then lowest price first. Evictions use this index, so that a sender never loses a nonce in
+//!   the middle of its queue.
 //!
-//! What a transaction pays is min(tip cap, fee cap - base fee), which may be negative, at the base fee
-//! of the indexes. A block's base fee is close to that but may differ; as the price falls at most as
-//! fast as the base fee rises, an order that is exact for the block is found with a slack of the
-//! difference. The indexes are rebuilt when the base fee has moved by a quarter.
+//! A transaction's *price* is min(tip cap, fee cap - base fee) at the base fee of the indexes, and
+//! may be negative. A block's base fee may differ a little from that. A price changes by no more
+//! than the base fee does, so the exact order for the block is found by allowing for that
+//! difference, the *slack*. The indexes are rebuilt when the base fee has moved by a quarter.
 
 mod bounds;
 
@@ -31,96 +32,100 @@ use super::{
     heavy_senders::HeavySenders,
     interrupted::{Interrupted, InterruptedSet, Standing},
     limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits},
-    queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
+    queue::{HeadKey, PooledTx, SenderQueue, TailKey, estimated_memory, replaces},
     recent::RecentHashes,
     reserve::Reserve,
     throughput::Throughput,
     waiting::{self, WaitingPage},
 };
 
-/// Senders whose account is checked again with the next block; further ones are not recorded.
-const MAX_SUSPECTS: usize = 1_024;
-/// Transactions at the top of the order that are checked when a block was empty.
-const CHECKED_WHEN_EMPTY: usize = 64;
-/// Empty blocks that an executable transaction may see from the top of the order before it is
-/// dropped: a reason unknown to the checks here keeps it out of every block, and it must not keep
-/// the chain busy for ever.
+/// The most senders that can be marked to have their account read again with the next block.
+const MAX_SENDERS_TO_RECHECK: usize = 1_024;
+/// How many of the best transactions are checked after an empty block.
+const HEADS_CHECKED_AFTER_EMPTY_BLOCK: usize = 64;
+/// How many empty blocks may pass over one of the best executable transactions before it is
+/// dropped. Something that the pool does not check keeps such a transaction out of every block, and
+/// it must not keep the chain busy forever.
 const MAX_EMPTY_BLOCKS: u32 = 512;
 
 /// The pool.
 #[derive(Debug)]
 pub struct Pool {
     /// The bounds at the default gas limit.
-    configured: TxPoolLimits,
-    /// The bounds at the highest gas limit so far: a lower one must not evict accepted transactions.
+    configured_limits: TxPoolLimits,
+    /// The bounds at the highest gas limit so far: a lower one must not evict accepted
+    /// transactions.
     limits: TxPoolLimits,
-    /// Places for clients at the current gas limit.
-    places: usize,
+    /// How many executable transactions the pool may hold before clients must outbid them, at the
+    /// current gas limit.
+    client_places: usize,
     throughput: Throughput,
     reserve: Reserve,
     heavy_senders: HeavySenders,
     /// Base fee that the indexes are ordered by.
-    base_fee: u64,
+    index_base_fee: u64,
     /// Counts how often the indexes were rebuilt.
-    generation: u64,
-    seq: u64,
+    index_generation: u64,
+    /// The arrival number of the newest transaction. Each added transaction gets the next number.
+    newest_arrival: u64,
     /// See [`Pool::reached`].
-    reached: u64,
-    bytes: usize,
-    executable: usize,
+    reached_arrival: u64,
+    memory_bytes: usize,
+    executable_count: usize,
     by_hash: HashMap<B256, (Address, u64)>,
-    senders: BTreeMap<Address, Queue>,
+    senders: BTreeMap<Address, SenderQueue>,
     heads: BTreeSet<HeadKey>,
     tails: BTreeSet<TailKey>,
-    /// The [`Queue::gap`] of each sender that has one.
+    /// The [`SenderQueue::indexed_gap`] of each sender that has one.
     gaps: BTreeSet<(u64, Address)>,
-    mined: RecentHashes,
+    recently_mined: RecentHashes,
     pub(super) dropped: DroppedSet,
     interrupted: InterruptedSet,
-    suspects: BTreeSet<Address>,
-    sweep: bounds::Sweep,
+    /// The senders whose accounts are read again with the next block.
+    senders_to_recheck: BTreeSet<Address>,
+    last_sweep: bounds::ExpirySweep,
     backlog: Backlog,
     /// See [`Pool::excuse_empty_blocks`].
-    excused_until: Option<Duration>,
+    empty_blocks_excused_until: Option<Duration>,
 }
 
 impl Pool {
-    /// An empty pool.
+    /// Creates an empty pool.
     pub fn new(limits: TxPoolLimits, base_fee: u64) -> Self {
         Self {
-            configured: limits,
+            configured_limits: limits,
             limits,
-            places: limits.for_clients(),
+            client_places: limits.client_places(),
             throughput: Throughput::default(),
             reserve: Reserve::default(),
             heavy_senders: HeavySenders::default(),
-            base_fee,
-            generation: 0,
-            seq: 0,
-            reached: 0,
-            bytes: 0,
-            executable: 0,
+            index_base_fee: base_fee,
+            index_generation: 0,
+            newest_arrival: 0,
+            reached_arrival: 0,
+            memory_bytes: 0,
+            executable_count: 0,
             by_hash: HashMap::new(),
             senders: BTreeMap::new(),
             heads: BTreeSet::new(),
             tails: BTreeSet::new(),
             gaps: BTreeSet::new(),
-            mined: RecentHashes::default(),
+            recently_mined: RecentHashes::default(),
             dropped: DroppedSet::default(),
             interrupted: InterruptedSet::default(),
-            suspects: BTreeSet::new(),
-            sweep: bounds::Sweep::default(),
+            senders_to_recheck: BTreeSet::new(),
+            last_sweep: bounds::ExpirySweep::default(),
             backlog: Backlog::default(),
-            excused_until: None,
+            empty_blocks_excused_until: None,
         }
     }
 
-    /// Transactions in the pool.
+    /// Returns the number of transactions in the pool.
     pub fn len(&self) -> usize {
         self.by_hash.len()
     }
 
-    /// Returns whether there is none.
+    /// Returns whether the pool is empty.
     pub fn is_empty(&self) -> bool {
         self.by_hash.is_empty()
     }
@@ -130,53 +135,64 @@ impl Pool {
         self.by_hash.contains_key(hash)
     }
 
-    /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set aside.
+    /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set
+    /// aside.
     pub fn knows(&self, hash: &B256) -> bool {
-        self.contains(hash) || self.mined.contains(hash) || self.interrupted.is_set_aside(hash)
+        self.contains(hash)
+            || self.recently_mined.contains(hash)
+            || self.interrupted.is_set_aside(hash)
     }
 
-    /// The transaction with this hash.
+    /// Returns the transaction with this hash.
     pub fn get(&self, hash: &B256) -> Option<Tx> {
         self.pooled(hash).map(|pooled| pooled.tx.clone())
     }
 
-    fn pooled(&self, hash: &B256) -> Option<&Pooled> {
+    fn pooled(&self, hash: &B256) -> Option<&PooledTx> {
         let (sender, nonce) = self.by_hash.get(hash)?;
         self.senders.get(sender)?.txs.get(nonce)
     }
 
-    /// Returns how far blocks have come through the arrivals in this pool: every transaction of some block came after
-    /// the arrival with this number. What came before it, and pays as much, has been passed over.
+    /// Returns the arrival number that blocks have reached: some block held no transaction that
+    /// arrived in this pool earlier. A transaction with a lower number that pays as much has
+    /// therefore been passed over.
     pub fn reached(&self) -> u64 {
-        self.reached
+        self.reached_arrival
     }
 
     /// Returns the number of the newest arrival.
     pub(super) fn newest_arrival(&self) -> u64 {
-        self.seq
+        self.newest_arrival
     }
 
-    /// Returns a transaction if it is in the pool since this arrival, or longer.
+    /// Returns a pooled transaction if its arrival number is at most `arrival`.
     pub(super) fn get_if_arrived_by(&self, hash: &B256, arrival: u64) -> Option<Tx> {
-        let pooled = self.pooled(hash).filter(|pooled| pooled.seq <= arrival)?;
+        let pooled = self
+            .pooled(hash)
+            .filter(|pooled| pooled.arrival_number <= arrival)?;
         Some(pooled.tx.clone())
     }
 
-    /// Executable transactions of this node's clients that came before the arrival with this number, at most `most`.
-    /// Those of a sender are in the order of their nonces.
-    pub fn own_before(&self, arrival: u64, most: usize) -> Vec<Tx> {
-        let heads = self.heads.iter().filter(|head| head.seq < arrival);
-        heads
+    /// Returns up to `max_count` executable transactions of this node's clients whose arrival
+    /// number is below `arrival`. The transactions of each sender are in nonce order.
+    pub fn own_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
+        self.heads
+            .iter()
+            .filter(|head| head.arrival_number < arrival)
             .filter_map(|head| self.senders.get(&head.sender))
-            .flat_map(|queue| queue.txs.range(queue.state.nonce..queue.ready))
-            .filter(|(_, pooled)| pooled.is_own && pooled.seq < arrival)
+            .flat_map(|queue| {
+                queue
+                    .txs
+                    .range(queue.account.nonce..queue.first_missing_nonce)
+            })
+            .filter(|(_, pooled)| pooled.is_own && pooled.arrival_number < arrival)
             .map(|(_, pooled)| pooled.tx.clone())
-            .take(most)
+            .take(max_count)
             .collect()
     }
 
-    /// Records that a client of this node has sent a transaction, too: this node reminds leaders of it from now on.
-    /// Returns whether the transaction is in the pool.
+    /// Records that a client of this node has also sent a pooled transaction, so that this node
+    /// resends it to leaders that miss it. Returns whether the transaction is in the pool.
     pub fn adopt(&mut self, hash: &B256) -> bool {
         let Some(&(sender, nonce)) = self.by_hash.get(hash) else {
             return false;
@@ -189,37 +205,37 @@ impl Pool {
         true
     }
 
-    /// The nonce after the sender's executable transactions, if it has any.
+    /// Returns the nonce after the sender's executable transactions, if it has any.
     pub fn pending_nonce(&self, sender: &Address) -> Option<u64> {
         let queue = self.senders.get(sender)?;
-        (queue.ready > queue.state.nonce).then_some(queue.ready)
+        (queue.first_missing_nonce > queue.account.nonce).then_some(queue.first_missing_nonce)
     }
 
-    /// Whether this nonce would make some sender's queued transactions executable.
+    /// Returns whether this nonce would make some sender's queued transactions executable.
     pub(crate) fn has_gap_at(&self, nonce: u64) -> bool {
         let next = self.gaps.range((nonce, Address::ZERO)..).next();
         next.is_some_and(|(gap, _)| *gap == nonce)
     }
 
-    /// Size of the pool.
+    /// Returns the size of the pool.
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             count: self.len(),
-            executable: self.executable,
-            bytes: self.bytes,
+            executable: self.executable_count,
+            bytes: self.memory_bytes,
             senders: self.senders.len(),
         }
     }
 
-    /// Everything in the pool, by sender.
+    /// Returns all transactions, grouped by sender.
     pub fn content(&self) -> Vec<SenderContent> {
-        let senders = self.senders.iter();
-        senders
+        self.senders
+            .iter()
             .map(|(sender, queue)| SenderContent::new(*sender, queue))
             .collect()
     }
 
-    /// Returns the transactions from this sender and nonce on, in that order.
+    /// Returns the transactions ordered by sender and nonce, starting at the given ones.
     pub fn starting_at(&self, sender: Address, nonce: u64) -> impl Iterator<Item = &Tx> {
         self.senders
             .range(sender..)
@@ -236,7 +252,8 @@ impl Pool {
         reasons.find_map(|(tx, reason)| (tx.hash() == *hash).then_some(reason))
     }
 
-    /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for a block with this base fee.
+    /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for
+    /// a block with this base fee.
     pub fn waiting(&self, mut offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
         let mut transactions = Vec::new();
         for queue in self.senders.values() {
@@ -267,30 +284,37 @@ impl Pool {
         origin: TxOrigin,
         state: SenderState,
     ) -> Result<Added, TxPoolError> {
-        let (sender, nonce, hash) = (tx.sender(), tx.nonce(), tx.hash());
+        let sender = tx.sender();
+        let nonce = tx.nonce();
+        let hash = tx.hash();
         if self.contains(&hash) {
             return Err(TxPoolError::AlreadyKnown);
         }
-        // A peer's transaction may come with a state from before its sender was funded, which must not evict the others.
+
+        // Apply `state`, unless it may be older than the state that the pool knows. A peer's
+        // transaction can come with a state from before its sender was funded, and such a state
+        // must not evict the sender's other transactions.
         let may_be_stale = |known: &SenderState| {
             origin == TxOrigin::Peer && (state.balance < known.balance || state.role < known.role)
         };
-        let is_current = |known: &SenderState| {
+        let supersedes = |known: &SenderState| {
             known.nonce < state.nonce || (known.nonce == state.nonce && !may_be_stale(known))
         };
         if self
             .senders
             .get(&sender)
-            .is_some_and(|queue| is_current(&queue.state))
+            .is_some_and(|queue| supersedes(&queue.account))
         {
             self.refresh(&sender, state);
         }
-        let known = self.senders.get(&sender);
-        let state = known.map_or(state, |queue| queue.state);
+        let known_queue = self.senders.get(&sender);
+        let state = known_queue.map_or(state, |queue| queue.account);
+
+        // Check the transaction against its account, then against the rest of the pool.
         let next = state.nonce;
         state.permits(&tx)?;
-        if nonce < next || self.mined.contains(&hash) {
-            self.interrupted.nonces_used(sender, next);
+        if nonce < next || self.recently_mined.contains(&hash) {
+            self.interrupted.forget_nonces_below(sender, next);
             return Err(TxPoolError::NonceTooLow { next, nonce });
         }
         if self.interrupted.is_set_aside(&hash) {
@@ -300,21 +324,26 @@ impl Pool {
         if nonce - next > gap {
             return Err(TxPoolError::NonceTooHigh { next, nonce, gap });
         }
-        let (balance, cost) = (state.balance, tx.max_cost());
+        let balance = state.balance;
+        let cost = tx.max_cost();
         if cost > balance {
             return Err(TxPoolError::InsufficientFunds { balance, cost });
         }
         let reserved_for = self.check_place(&tx, origin, state)?;
-        let before = known.map_or(next, |queue| queue.ready);
-        // `state` may be older than the last block, which then held the transactions before this one.
-        let may_be_next = known.is_none() && nonce > next;
+
+        let old_first_missing = known_queue.map_or(next, |queue| queue.first_missing_nonce);
+        // The gap before this transaction may not be real: `state` may be older than the last
+        // block, and that block may have used the missing nonces.
+        let may_be_next = known_queue.is_none() && nonce > next;
+
+        // Insert the transaction first, and undo the insertion if no room can be made for it.
         let replaced = self.take(&sender, nonce, false);
-        self.seq += 1;
-        let pooled = Pooled {
+        self.newest_arrival += 1;
+        let pooled = PooledTx {
             tx: tx.clone(),
-            seq: self.seq,
+            arrival_number: self.newest_arrival,
             is_own: origin != TxOrigin::Peer,
-            empty_blocks: 0,
+            empty_blocks_seen: 0,
         };
         self.put(pooled, state);
         let evicted = match self.make_room(&tx, origin) {
@@ -327,12 +356,14 @@ impl Pool {
                 return Err(TxPoolError::Full);
             }
         };
+
         if let Some(client) = reserved_for {
             self.reserve.take(client, hash);
         }
         if may_be_next {
-            self.suspect(sender);
+            self.recheck_after_next_block(sender);
         }
+
         self.dropped.remove(&hash);
         if let Some(old) = &replaced {
             self.dropped.insert(old.tx.hash(), DropReason::Replaced);
@@ -340,84 +371,104 @@ impl Pool {
         for tx in &evicted {
             self.dropped.insert(tx.hash(), DropReason::Evicted);
         }
+
+        // Collect the transactions that have become executable.
         let queue = self.senders.get(&sender);
-        let ready = queue.map_or(0, |queue| queue.ready);
+        let first_missing = queue.map_or(0, |queue| queue.first_missing_nonce);
+        let replaces_executable = replaced.is_some() && nonce < old_first_missing;
         let mut promoted = Vec::new();
-        if replaced.is_some() && nonce < before {
+        if replaces_executable {
             promoted.push(tx);
         } else if let Some(queue) = queue {
-            let run = queue.txs.range(before.min(ready)..ready);
-            promoted.extend(run.map(|(_, pooled)| pooled.tx.clone()));
+            let newly_executable = queue
+                .txs
+                .range(old_first_missing.min(first_missing)..first_missing);
+            promoted.extend(newly_executable.map(|(_, pooled)| pooled.tx.clone()));
         }
+
         Ok(Added {
-            executable: nonce < ready,
+            executable: nonce < first_missing,
             replaced: replaced.map(|pooled| pooled.tx),
             promoted,
             evicted,
         })
     }
 
-    /// Checks a transaction against the others of its sender, and against the room for clients. Returns its client if it needs
-    /// the reserve.
+    /// Checks a transaction against its sender's other transactions, and against the room for
+    /// clients. Returns the client if the transaction needs a place in the
+    /// [reserve](crate::reserve).
     ///
-    /// Queued transactions never count against an executable one: they wait for it, so the account would be locked.
-    /// `max_nonce_gap` still bounds what a sender holds.
+    /// A sender's queued transactions never count against an executable one. They wait for it, so
+    /// refusing it would lock the account. `max_nonce_gap` still bounds how many transactions a
+    /// sender has.
     fn check_place(
         &self,
         tx: &Tx,
         origin: TxOrigin,
         state: SenderState,
     ) -> Result<Option<ClientPath>, TxPoolError> {
-        let empty = Queue {
-            ready: state.nonce,
-            ..Queue::default()
+        let empty = SenderQueue {
+            first_missing_nonce: state.nonce,
+            ..SenderQueue::default()
         };
         let queue = self.senders.get(&tx.sender()).unwrap_or(&empty);
         let old = queue.txs.get(&tx.nonce());
-        let is_behind_gap = tx.nonce() > queue.ready;
-        // Where gas is free an account may have nothing to bid with, so the newer of two queued transactions wins. Not
-        // of executable ones: concurrent payments that read the same nonce would all get a hash, and one be paid.
-        let is_free = |old: &Pooled| {
+        let is_behind_gap = tx.nonce() > queue.first_missing_nonce;
+
+        // Where gas is free, an account may have no funds for a fee bump, so the newer of two
+        // queued transactions wins. This does not apply to executable transactions: concurrent
+        // payments that read the same nonce would each get a hash, but only one would be paid.
+        let may_replace_for_free = |old: &PooledTx| {
             let was_replaced = self.dropped(&tx.hash()) == Some(DropReason::Replaced);
             is_behind_gap && old.tx.max_fee_per_gas() == 0 && !was_replaced
         };
-        if old.is_some_and(|old| !replaces(tx, &old.tx) && !is_free(old)) {
+        if old.is_some_and(|old| !replaces(tx, &old.tx) && !may_replace_for_free(old)) {
             return Err(TxPoolError::ReplacementUnderpriced);
         }
-        let (balance, cost) = (state.balance, tx.max_cost());
-        let mut queued = queue
-            .cost
-            .saturating_sub(old.map_or(U256::ZERO, |old| old.tx.max_cost()));
-        if queued.saturating_add(cost) > balance && !is_behind_gap {
-            // Closing a gap may have overdrawn the account. Its later transactions must not block a fee bump then.
-            let first = match queue.cost > balance {
-                true => tx.nonce().saturating_add(1),
-                false => queue.ready,
+
+        // The balance must cover this transaction together with the sender's others.
+        let balance = state.balance;
+        let cost = tx.max_cost();
+        let replaced_cost = old.map_or(U256::ZERO, |old| old.tx.max_cost());
+        let mut cost_of_others = queue.total_cost.saturating_sub(replaced_cost);
+        if cost_of_others.saturating_add(cost) > balance && !is_behind_gap {
+            // Leave out the queued transactions. If closing a gap has overdrawn the account, leave
+            // out all later ones, because they must not block a fee bump.
+            let is_overdrawn = queue.total_cost > balance;
+            let first_ignored_nonce = if is_overdrawn {
+                tx.nonce().saturating_add(1)
+            } else {
+                queue.first_missing_nonce
             };
-            let waiting = queue
+            cost_of_others = queue
                 .txs
-                .range(first..)
-                .map(|(_, pooled)| pooled.tx.max_cost());
-            queued = waiting.fold(queued, U256::saturating_sub);
+                .range(first_ignored_nonce..)
+                .map(|(_, pooled)| pooled.tx.max_cost())
+                .fold(cost_of_others, U256::saturating_sub);
         }
-        if queued.saturating_add(cost) > balance {
+        if cost_of_others.saturating_add(cost) > balance {
             return Err(TxPoolError::Overdraft {
                 balance,
-                queued,
+                queued: cost_of_others,
                 cost,
             });
         }
+
+        // The remaining limits apply neither to a replacement nor to a nonce that closes a gap.
         let closes_gap = !is_behind_gap && queue.txs.contains_key(&tx.nonce().saturating_add(1));
         if old.is_some() || closes_gap {
             return Ok(None);
         }
-        let count = match is_behind_gap {
-            true => queue.txs.len(),
-            false => (queue.ready - state.nonce) as usize,
+
+        let count = if is_behind_gap {
+            queue.txs.len()
+        } else {
+            (queue.first_missing_nonce - state.nonce) as usize
         };
         if count >= self.limits.max_per_sender {
             return Err(TxPoolError::SenderLimit(count));
         }
+
         match origin {
             TxOrigin::Local => self.place_for(tx, None, count, is_behind_gap),
             TxOrigin::Client(client) => self.place_for(tx, Some(client), count, is_behind_gap),
@@ -426,253 +477,307 @@ impl Pool {
     }
 
     /// Inserts a transaction at a free nonce.
-    fn put(&mut self, pooled: Pooled, state: SenderState) {
-        let (sender, nonce) = (pooled.tx.sender(), pooled.tx.nonce());
+    fn put(&mut self, pooled: PooledTx, state: SenderState) {
+        let sender = pooled.tx.sender();
+        let nonce = pooled.tx.nonce();
         self.by_hash.insert(pooled.tx.hash(), (sender, nonce));
-        self.bytes += size_of(&pooled.tx);
-        let queue = self.senders.entry(sender).or_insert_with(|| Queue {
-            state,
-            ready: state.nonce,
-            ..Queue::default()
+        self.memory_bytes += estimated_memory(&pooled.tx);
+
+        let queue = self.senders.entry(sender).or_insert_with(|| SenderQueue {
+            account: state,
+            first_missing_nonce: state.nonce,
+            ..SenderQueue::default()
         });
-        queue.cost = queue.cost.saturating_add(pooled.tx.max_cost());
+        queue.total_cost = queue.total_cost.saturating_add(pooled.tx.max_cost());
         queue.txs.insert(nonce, pooled);
         self.reindex(&sender);
     }
 
-    /// Removes a transaction. Those behind it become queued. An empty queue is removed if `drop` is
-    /// set.
-    fn take(&mut self, sender: &Address, nonce: u64, drop: bool) -> Option<Pooled> {
+    /// Removes a transaction. The sender's later transactions become queued. If none is left, the
+    /// sender's queue and index entries are removed only if `remove_empty_queue` is set.
+    fn take(&mut self, sender: &Address, nonce: u64, remove_empty_queue: bool) -> Option<PooledTx> {
         let queue = self.senders.get_mut(sender)?;
         let pooled = queue.txs.remove(&nonce)?;
-        let ready = queue.ready;
-        if nonce < ready {
-            queue.ready = nonce.max(queue.state.nonce);
-            self.executable -= (ready - queue.ready) as usize;
+
+        let old_first_missing = queue.first_missing_nonce;
+        if nonce < old_first_missing {
+            queue.first_missing_nonce = nonce.max(queue.account.nonce);
+            self.executable_count -= (old_first_missing - queue.first_missing_nonce) as usize;
         }
-        queue.cost = queue.cost.saturating_sub(pooled.tx.max_cost());
-        self.bytes -= size_of(&pooled.tx);
+
+        queue.total_cost = queue.total_cost.saturating_sub(pooled.tx.max_cost());
+        self.memory_bytes -= estimated_memory(&pooled.tx);
         self.by_hash.remove(&pooled.tx.hash());
-        if drop || !queue.txs.is_empty() {
+
+        if remove_empty_queue || !queue.txs.is_empty() {
             self.reindex(sender);
         }
         Some(pooled)
     }
 
-    /// Removes a transaction that no block can hold. Those behind it wait for another one of its nonce.
+    /// Removes a transaction that no block can hold. The sender's later transactions wait until
+    /// another one takes its nonce.
     pub(super) fn remove(&mut self, hash: &B256) -> Option<Tx> {
         self.remove_because(hash, DropReason::Invalid)
     }
 
-    /// As [`Self::remove`], with the reason that its sender can ask for.
+    /// Removes a transaction like [`Self::remove`], and records `reason` for its sender to query.
     pub(super) fn remove_because(&mut self, hash: &B256, reason: DropReason) -> Option<Tx> {
         let (sender, nonce) = *self.by_hash.get(hash)?;
         self.dropped.insert(*hash, reason);
         self.take(&sender, nonce, true).map(|pooled| pooled.tx)
     }
 
-    /// Brings `ready` and the indexes up to date with a queue; an empty one is removed.
+    /// Updates a sender's first missing nonce and index entries after its queue has changed.
+    /// Removes the queue if it is empty.
     fn reindex(&mut self, sender: &Address) {
         let Some(queue) = self.senders.get_mut(sender) else {
             return;
         };
-        let before = queue.ready;
-        queue.advance_ready();
-        self.executable += (queue.ready - before) as usize;
-        let head = queue.head_key(*sender, self.base_fee);
-        let tail = queue.tail_key(*sender, self.base_fee);
-        if queue.head != head {
-            queue.head.take().map(|old| self.heads.remove(&old));
+
+        let old_first_missing = queue.first_missing_nonce;
+        queue.advance_first_missing_nonce();
+        self.executable_count += (queue.first_missing_nonce - old_first_missing) as usize;
+
+        let head = queue.head_key(*sender, self.index_base_fee);
+        if queue.indexed_head != head {
+            if let Some(old_head) = queue.indexed_head {
+                self.heads.remove(&old_head);
+            }
             self.heads.extend(head);
-            queue.head = head;
+            queue.indexed_head = head;
         }
-        if queue.tail != tail {
-            queue.tail.take().map(|old| self.tails.remove(&old));
+
+        let tail = queue.tail_key(*sender, self.index_base_fee);
+        if queue.indexed_tail != tail {
+            if let Some(old_tail) = queue.indexed_tail {
+                self.tails.remove(&old_tail);
+            }
             self.tails.extend(tail);
-            queue.tail = tail;
+            queue.indexed_tail = tail;
         }
-        let gap =
-            Some(queue.ready).filter(|ready| queue.txs.contains_key(&ready.saturating_add(1)));
-        if queue.gap != gap {
-            queue
-                .gap
-                .take()
-                .map(|old| self.gaps.remove(&(old, *sender)));
+
+        let lacks_single_nonce = queue
+            .txs
+            .contains_key(&queue.first_missing_nonce.saturating_add(1));
+        let gap = lacks_single_nonce.then_some(queue.first_missing_nonce);
+        if queue.indexed_gap != gap {
+            if let Some(old_gap) = queue.indexed_gap {
+                self.gaps.remove(&(old_gap, *sender));
+            }
             self.gaps.extend(gap.map(|nonce| (nonce, *sender)));
-            queue.gap = gap;
+            queue.indexed_gap = gap;
         }
+
         if queue.txs.is_empty() {
             self.senders.remove(sender);
         }
     }
 
-    /// Applies an account's new state: drops what is stale, and what it cannot pay or may not send any more.
+    /// Applies an account's new state. Drops the transactions whose nonce is used, and those that
+    /// the account can no longer pay for or may no longer send.
     fn refresh(&mut self, sender: &Address, state: SenderState) {
-        self.interrupted.nonces_used(*sender, state.nonce);
+        self.interrupted.forget_nonces_below(*sender, state.nonce);
         let Some(queue) = self.senders.get_mut(sender) else {
             return;
         };
-        if queue.state == state {
+        if queue.account == state {
             return;
         }
-        // Nonces below the account's leave the executable run; those above it may be queued again.
-        self.executable -= (queue.ready - queue.state.nonce) as usize;
-        for (pooled, why) in queue.renew(state) {
-            self.bytes -= size_of(&pooled.tx);
+
+        // Stop counting the sender's transactions as executable. `reindex` counts them again from
+        // the account's new nonce.
+        self.executable_count -= (queue.first_missing_nonce - queue.account.nonce) as usize;
+        for (pooled, drop_reason) in queue.apply_state(state) {
+            self.memory_bytes -= estimated_memory(&pooled.tx);
             self.by_hash.remove(&pooled.tx.hash());
-            if let Some(reason) = why {
+            if let Some(reason) = drop_reason {
                 self.dropped.insert(pooled.tx.hash(), reason);
             }
         }
         self.reindex(sender);
     }
 
-    /// Applies a sender's state if its nonce is higher than the known one. Returns the transactions that became executable.
+    /// Applies a sender's state if its nonce is higher than the known one. Returns the transactions
+    /// that became executable.
     pub fn advance(&mut self, sender: &Address, state: SenderState) -> Vec<Tx> {
-        let known = self.senders.get(sender);
-        let Some(before) = known
-            .filter(|q| q.state.nonce < state.nonce)
-            .map(|q| q.ready)
-        else {
+        let old_first_missing = match self.senders.get(sender) {
+            Some(queue) if queue.account.nonce < state.nonce => queue.first_missing_nonce,
+            _ => return Vec::new(),
+        };
+
+        self.refresh(sender, state);
+
+        let Some(queue) = self.senders.get(sender) else {
             return Vec::new();
         };
-        self.refresh(sender, state);
-        let queue = self.senders.get(sender);
-        let run = queue.map(|queue| queue.txs.range(before.min(queue.ready)..queue.ready));
-        let promoted = run.into_iter().flatten();
-        promoted.map(|(_, pooled)| pooled.tx.clone()).collect()
+        let first_missing = queue.first_missing_nonce;
+        queue
+            .txs
+            .range(old_first_missing.min(first_missing)..first_missing)
+            .map(|(_, pooled)| pooled.tx.clone())
+            .collect()
     }
 
     /// Applies a block: removes its transactions, and those that it made stale. `state` reads
     /// accounts at the new head, `base_fee` is that of the next block.
     pub fn on_block(&mut self, txs: &[Tx], state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
-        let arrivals = txs.iter().filter_map(|tx| self.pooled(&tx.hash()));
-        let first = arrivals.map(|pooled| pooled.seq).min();
-        self.reached = self.reached.max(first.unwrap_or_default());
-        let mut touched = std::mem::take(&mut self.suspects);
+        let earliest_arrival = txs
+            .iter()
+            .filter_map(|tx| self.pooled(&tx.hash()))
+            .map(|pooled| pooled.arrival_number)
+            .min();
+        self.reached_arrival = self
+            .reached_arrival
+            .max(earliest_arrival.unwrap_or_default());
+
+        let mut senders_to_refresh = std::mem::take(&mut self.senders_to_recheck);
         for tx in txs {
-            self.mined.insert(tx.hash());
+            self.recently_mined.insert(tx.hash());
             self.dropped.remove(&tx.hash());
             self.interrupted
-                .nonces_used(tx.sender(), tx.nonce().saturating_add(1));
-            touched.insert(tx.sender());
+                .forget_nonces_below(tx.sender(), tx.nonce().saturating_add(1));
+            senders_to_refresh.insert(tx.sender());
         }
-        let stuck: Vec<HeadKey> = if txs.is_empty() {
+
+        // An empty block should have included the best transactions that can pay the base fee.
+        // Read their accounts again too, in case the pool's state of them is stale.
+        let stuck_heads: Vec<HeadKey> = if txs.is_empty() {
             let payable = self.heads.iter().take_while(|head| head.price.0 >= 0);
-            payable.take(CHECKED_WHEN_EMPTY).copied().collect()
+            payable
+                .take(HEADS_CHECKED_AFTER_EMPTY_BLOCK)
+                .copied()
+                .collect()
         } else {
             Vec::new()
         };
-        touched.extend(stuck.iter().map(|head| head.sender));
-        for sender in touched {
+        senders_to_refresh.extend(stuck_heads.iter().map(|head| head.sender));
+
+        for sender in senders_to_refresh {
             if self.senders.contains_key(&sender) {
                 self.refresh(&sender, state(sender));
             }
         }
-        for head in stuck {
+
+        // Give up on transactions that too many empty blocks have passed over.
+        for head in stuck_heads {
             let Some(queue) = self.senders.get_mut(&head.sender) else {
                 continue;
             };
-            let nonce = queue.state.nonce;
-            let given_up = queue.txs.get_mut(&nonce).is_some_and(|pooled| {
-                pooled.empty_blocks += u32::from(self.excused_until.is_none());
-                pooled.empty_blocks > MAX_EMPTY_BLOCKS
+            let nonce = queue.account.nonce;
+            let should_give_up = queue.txs.get_mut(&nonce).is_some_and(|pooled| {
+                pooled.empty_blocks_seen += u32::from(self.empty_blocks_excused_until.is_none());
+                pooled.empty_blocks_seen > MAX_EMPTY_BLOCKS
             });
-            if given_up && let Some(pooled) = self.take(&head.sender, nonce, true) {
+            if should_give_up && let Some(pooled) = self.take(&head.sender, nonce, true) {
                 self.dropped.insert(pooled.tx.hash(), DropReason::GivenUp);
             }
         }
-        if base_fee.abs_diff(self.base_fee) > self.base_fee / 4 {
-            self.rekey(base_fee);
+
+        let has_base_fee_drifted = base_fee.abs_diff(self.index_base_fee) > self.index_base_fee / 4;
+        if has_base_fee_drifted {
+            self.rebuild_indexes(base_fee);
         }
         self.free_places();
+
         let heads = self.heads_after(None, usize::MAX).map(|(_, pooled)| pooled);
-        self.backlog = self.backlog.after(txs, heads, self.seq, base_fee);
+        self.backlog = self
+            .backlog
+            .after(txs, heads, self.newest_arrival, base_fee);
     }
 
-    /// Returns the tip that a new transaction must exceed to be admitted and to pass the backlog; `None` when any will do.
+    /// Returns the tip that a new transaction must exceed to be admitted and to pass the backlog;
+    /// `None` when any will do.
     pub fn tip_to_beat(&self, base_fee: u64) -> Option<u128> {
         let room = self.room();
-        let cheapest = room.cheapest.filter(|_| !room.is_open());
-        // The index compares prices at its own base fee.
+        let cheapest = room.cheapest_price.filter(|_| !room.is_open());
+        // The index holds prices at its own base fee, so add the slack for this one.
         let admission = cheapest
             .and_then(|price| u128::try_from(price.saturating_add(self.slack(base_fee))).ok());
-        admission.max(self.backlog.tip)
+        admission.max(self.backlog.highest_skipped_tip)
     }
 
-    /// Applies the state of another block where any account may have changed: many blocks after the last one, or when the
-    /// roles of accounts have changed.
+    /// Reads every sender's account again. Call this when any account may have changed: after a
+    /// jump over many blocks, or after a change of roles.
     pub fn on_jump(&mut self, state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
         let senders: Vec<Address> = self.senders.keys().copied().collect();
         for sender in senders {
             self.refresh(&sender, state(sender));
         }
-        self.suspects.clear();
+
+        self.senders_to_recheck.clear();
         self.free_places();
-        self.rekey(base_fee);
+        self.rebuild_indexes(base_fee);
     }
 
-    /// Marks a pooled transaction as heavy. `None` when it is not in the pool.
+    /// Marks a pooled transaction as heavy. Returns `None` if it is not in the pool.
     pub fn mark_heavy(&mut self, hash: &B256) -> Option<Interrupted> {
         self.bound_sender_of(hash);
-        self.note(hash, Standing::Heavy)
+        self.record_interruption(hash, Standing::Heavy)
     }
 
-    /// Applies the bound for heavy transactions to the sender of a pooled one.
+    /// Applies the limit for senders of heavy transactions to the sender of this pooled
+    /// transaction.
     pub fn bound_sender_of(&mut self, hash: &B256) {
         if let Some(&(sender, nonce)) = self.by_hash.get(hash) {
             self.heavy_senders.insert(sender, nonce);
         }
     }
 
-    /// Returns the executable heavy transaction that has waited longest, and moves it to the back: one whose block keeps failing
-    /// holds up no other.
+    /// Returns the executable heavy transaction that has waited longest. Moves it to the back of
+    /// the line, so that a transaction whose block keeps failing holds up no others.
     pub fn next_heavy(&mut self, base_fee: u64) -> Option<Tx> {
-        let tx = self.interrupted.iter().find_map(|noted| {
-            let tx = &self.pooled(&noted.hash)?.tx;
-            let is_next = self.senders.get(&noted.sender)?.state.nonce == noted.nonce;
+        let tx = self.interrupted.iter().find_map(|interruption| {
+            let tx = &self.pooled(&interruption.hash)?.tx;
+            let is_next =
+                self.senders.get(&interruption.sender)?.account.nonce == interruption.nonce;
             (is_next && tx.effective_tip(base_fee).is_some()).then(|| tx.clone())
         })?;
         self.mark_heavy(&tx.hash());
         Some(tx)
     }
 
-    /// Holds no empty block against a transaction until the pool has this age.
+    /// Stops counting empty blocks towards dropping a transaction, until the pool's age is `until`.
     pub fn excuse_empty_blocks(&mut self, until: Duration) {
-        self.excused_until = Some(until);
+        self.empty_blocks_excused_until = Some(until);
     }
 
     /// Returns the hashes of the transactions that were set aside last.
-    pub fn last_set_aside(&self, most: usize) -> Vec<B256> {
-        let newest = self.interrupted.iter().rev();
-        let aside = newest.filter(|noted| noted.standing == Standing::SetAside);
-        aside.map(|noted| noted.hash).take(most).collect()
+    pub fn last_set_aside(&self, max_count: usize) -> Vec<B256> {
+        self.interrupted
+            .iter()
+            .rev()
+            .filter(|interruption| interruption.standing == Standing::SetAside)
+            .map(|interruption| interruption.hash)
+            .take(max_count)
+            .collect()
     }
 
-    /// Removes a transaction from the pool and refuses it from then on. Those behind it are queued.
-    /// `None` when it is not in the pool.
+    /// Removes a transaction from the pool and refuses it from then on. The sender's later
+    /// transactions become queued. Returns `None` if the transaction is not in the pool.
     pub fn set_aside(&mut self, hash: &B256) -> Option<Interrupted> {
-        let noted = self.note(hash, Standing::SetAside)?;
-        self.take(&noted.sender, noted.nonce, true);
+        let interruption = self.record_interruption(hash, Standing::SetAside)?;
+        self.take(&interruption.sender, interruption.nonce, true);
         self.dropped.insert(*hash, DropReason::SetAside);
-        Some(noted)
+        Some(interruption)
     }
 
-    fn note(&mut self, hash: &B256, standing: Standing) -> Option<Interrupted> {
+    /// Records that a pooled transaction was interrupted. Returns `None` if it is not in the pool.
+    fn record_interruption(&mut self, hash: &B256, standing: Standing) -> Option<Interrupted> {
         let (sender, nonce) = *self.by_hash.get(hash)?;
-        let noted = Interrupted {
+        let interruption = Interrupted {
             hash: *hash,
             sender,
             nonce,
             standing,
         };
-        self.interrupted.insert(noted);
-        Some(noted)
+        self.interrupted.insert(interruption);
+        Some(interruption)
     }
 
     /// Restores an interruption of an earlier run; its transaction may arrive later.
-    pub fn restore_interrupted(&mut self, noted: Interrupted) {
-        self.interrupted.insert(noted);
+    pub fn restore_interrupted(&mut self, interruption: Interrupted) {
+        self.interrupted.insert(interruption);
     }
 
     /// Returns why a transaction left the pool without a block, if that is remembered.
@@ -685,7 +790,7 @@ impl Pool {
         self.interrupted.is_heavy(hash)
     }
 
-    /// The interruptions that are remembered, the oldest first.
+    /// Returns the recorded interruptions, oldest first.
     pub fn interrupted(&self) -> Vec<Interrupted> {
         self.interrupted.iter().collect()
     }
@@ -695,47 +800,53 @@ impl Pool {
         self.interrupted.len()
     }
 
-    /// All transactions in the order of their arrival.
+    /// Returns all transactions in the order of their arrival.
     pub fn by_arrival(&self) -> Vec<Tx> {
-        let queues = self.senders.values().flat_map(|queue| queue.txs.values());
-        let mut all: Vec<(u64, &Tx)> = queues.map(|pooled| (pooled.seq, &pooled.tx)).collect();
-        all.sort_unstable_by_key(|(seq, _)| *seq);
+        let mut all: Vec<(u64, &Tx)> = self
+            .senders
+            .values()
+            .flat_map(|queue| queue.txs.values())
+            .map(|pooled| (pooled.arrival_number, &pooled.tx))
+            .collect();
+        all.sort_unstable_by_key(|(arrival_number, _)| *arrival_number);
         all.into_iter().map(|(_, tx)| tx.clone()).collect()
     }
 
-    fn rekey(&mut self, base_fee: u64) {
-        self.base_fee = base_fee;
-        self.generation += 1;
+    /// Orders the indexes by the prices at a new base fee.
+    fn rebuild_indexes(&mut self, base_fee: u64) {
+        self.index_base_fee = base_fee;
+        self.index_generation += 1;
         let senders: Vec<Address> = self.senders.keys().copied().collect();
         for sender in &senders {
             self.reindex(sender);
         }
     }
 
-    /// Has a sender's account checked again with the next block: execution refused its transaction, or the state that
-    /// came with it may be an old one.
-    pub(super) fn suspect(&mut self, sender: Address) {
-        if self.suspects.len() < MAX_SUSPECTS {
-            self.suspects.insert(sender);
+    /// Marks a sender's account to be read again with the next block, because execution refused its
+    /// transaction, or because the state that came with the transaction may be stale.
+    pub(super) fn recheck_after_next_block(&mut self, sender: Address) {
+        if self.senders_to_recheck.len() < MAX_SENDERS_TO_RECHECK {
+            self.senders_to_recheck.insert(sender);
         }
     }
 
-    /// Returns by how much a transaction may pay more at this base fee than in the index.
+    /// Returns how much higher a transaction's price can be at this base fee than in the index.
     pub(super) fn slack(&self, base_fee: u64) -> i128 {
-        i128::from(self.base_fee.saturating_sub(base_fee))
+        i128::from(self.index_base_fee.saturating_sub(base_fee))
     }
 
     /// Returns the generation of the indexes.
     pub(super) fn generation(&self) -> u64 {
-        self.generation
+        self.index_generation
     }
 
-    /// Heads behind `after` in the index, at most `count`.
+    /// Returns up to `count` entries of the index of heads that follow `after`, each with its
+    /// transaction.
     pub(super) fn heads_after(
         &self,
         after: Option<HeadKey>,
         count: usize,
-    ) -> impl Iterator<Item = (HeadKey, &Pooled)> {
+    ) -> impl Iterator<Item = (HeadKey, &PooledTx)> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = after.map_or(Unbounded, Excluded);
         self.heads
@@ -743,14 +854,17 @@ impl Pool {
             .take(count)
             .filter_map(|key| {
                 let queue = self.senders.get(&key.sender)?;
-                Some((*key, queue.txs.get(&queue.state.nonce)?))
+                Some((*key, queue.txs.get(&queue.account.nonce)?))
             })
     }
 
-    /// The executable transaction of a sender at a nonce.
-    pub(super) fn executable_at(&self, sender: &Address, nonce: u64) -> Option<&Pooled> {
+    /// Returns a sender's transaction with this nonce, if it is executable.
+    pub(super) fn executable_at(&self, sender: &Address, nonce: u64) -> Option<&PooledTx> {
         let queue = self.senders.get(sender)?;
-        queue.txs.get(&nonce).filter(|_| nonce < queue.ready)
+        queue
+            .txs
+            .get(&nonce)
+            .filter(|_| nonce < queue.first_missing_nonce)
     }
 
     /// Returns what a block with this base fee could hold.
@@ -761,6 +875,7 @@ impl Pool {
             .take_while(|(head, _)| head.price.0.saturating_add(slack) >= 0)
             .filter(|(_, pooled)| pooled.tx.effective_tip(base_fee).is_some())
             .peekable();
+
         if payable.peek().is_none() {
             PoolWork::None
         } else if payable.all(|(_, pooled)| self.is_heavy(&pooled.tx.hash())) {

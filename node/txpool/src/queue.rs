@@ -18,7 +18,8 @@ pub(super) fn price(tx: &Tx, base_fee: u64) -> i128 {
     price_of(tx.fee_caps(), base_fee)
 }
 
-/// As [`price`], of a transaction whose signature was not checked.
+/// Returns the [`price`] from the fee caps alone, for a transaction whose signature is not checked
+/// yet.
 pub(super) fn price_of(fees: FeeCaps, base_fee: u64) -> i128 {
     let cap = i128::try_from(fees.fee_cap).unwrap_or(i128::MAX);
     let tip = i128::try_from(fees.tip_cap).unwrap_or(i128::MAX);
@@ -27,51 +28,54 @@ pub(super) fn price_of(fees: FeeCaps, base_fee: u64) -> i128 {
 
 /// Returns whether `new` pays enough more than `old`, in fee cap and in tip.
 pub(super) fn replaces(new: &Tx, old: &Tx) -> bool {
-    let more = |new: u128, old: u128| {
-        let (new, old) = (U256::from(new), U256::from(old));
+    let is_enough_more = |new: u128, old: u128| {
+        let new = U256::from(new);
+        let old = U256::from(old);
         let percent = U256::from(100 + REPLACEMENT_PERCENT);
         new > old && new * U256::from(100) >= old * percent
     };
-    more(new.max_fee_per_gas(), old.max_fee_per_gas())
-        && more(
+    is_enough_more(new.max_fee_per_gas(), old.max_fee_per_gas())
+        && is_enough_more(
             new.max_priority_fee_per_gas(),
             old.max_priority_fee_per_gas(),
         )
 }
 
 /// Returns the approximate memory of a transaction.
-pub(super) fn size_of(tx: &Tx) -> usize {
+pub(super) fn estimated_memory(tx: &Tx) -> usize {
     TX_OVERHEAD_BYTES + 2 * tx.raw().len()
 }
 
 /// Returns why an account in this state can no longer send a transaction that it signed.
-fn fault(state: &SenderState, tx: &Tx) -> Option<DropReason> {
+fn drop_reason(state: &SenderState, tx: &Tx) -> Option<DropReason> {
     if tx.max_cost() > state.balance {
         return Some(DropReason::InsufficientFunds);
     }
     state.permits(tx).err().map(|_| DropReason::NotPermitted)
 }
 
-/// Place of a sender among those with something executable: ascending is best first.
+/// Orders senders by their first executable transaction. The best sender sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct HeadKey {
     pub(super) price: Reverse<i128>,
-    pub(super) seq: u64,
+    pub(super) arrival_number: u64,
     pub(super) sender: Address,
 }
 
-/// The order in which transactions make room, whatever they pay.
+/// The order in which transactions are evicted, whatever they pay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
-    /// Behind a missing nonce, and from a peer: that node keeps it, and sends it to the leader when its turn has come.
+pub(super) enum EvictionRank {
+    /// Behind a missing nonce, and from a peer. The peer keeps the transaction, and sends it to the
+    /// leader when its turn comes.
     QueuedOfPeer,
-    /// Behind a missing nonce, and accepted by this node. Its loss would leave a gap that the client does not know of.
+    /// Behind a missing nonce, and accepted by this node. Its loss would leave a gap that the
+    /// client does not know of.
     QueuedOfClient,
     /// A block could hold it.
     Executable,
 }
 
-impl Rank {
+impl EvictionRank {
     pub(super) fn of(is_executable: bool, is_own: bool) -> Self {
         match (is_executable, is_own) {
             (true, _) => Self::Executable,
@@ -81,82 +85,100 @@ impl Rank {
     }
 }
 
-/// Place of a sender's last transaction: ascending is first to go.
+/// Orders senders by their last transaction. The next one to evict sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TailKey {
-    pub(super) rank: Rank,
+    pub(super) rank: EvictionRank,
     pub(super) price: i128,
-    pub(super) seq: Reverse<u64>,
+    pub(super) arrival_number: Reverse<u64>,
     pub(super) sender: Address,
 }
 
+/// A transaction in the pool.
 #[derive(Clone, Debug)]
-pub(super) struct Pooled {
+pub(super) struct PooledTx {
     pub(super) tx: Tx,
     /// Order of arrival.
-    pub(super) seq: u64,
+    pub(super) arrival_number: u64,
     /// Whether a client of this node sent it.
     pub(super) is_own: bool,
-    pub(super) empty_blocks: u32,
+    /// How many empty blocks have passed over the transaction.
+    pub(super) empty_blocks_seen: u32,
 }
 
+/// The pooled transactions of one sender.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
-    pub(super) state: SenderState,
-    pub(super) txs: BTreeMap<u64, Pooled>,
-    /// Maximal cost of all transactions.
-    pub(super) cost: U256,
-    /// First nonce that is not executable.
-    pub(super) ready: u64,
-    pub(super) head: Option<HeadKey>,
-    pub(super) tail: Option<TailKey>,
-    /// The missing nonce that would make queued transactions executable.
-    pub(super) gap: Option<u64>,
+pub(super) struct SenderQueue {
+    pub(super) account: SenderState,
+    /// The transactions by nonce.
+    pub(super) txs: BTreeMap<u64, PooledTx>,
+    /// The sum of the transactions' maximum costs, in wei.
+    pub(super) total_cost: U256,
+    /// The first nonce, counting from the account's, that has no transaction. Transactions below it
+    /// are executable, and those above it are queued.
+    pub(super) first_missing_nonce: u64,
+    /// The sender's entry in the pool's index of heads.
+    pub(super) indexed_head: Option<HeadKey>,
+    /// The sender's entry in the pool's index of tails.
+    pub(super) indexed_tail: Option<TailKey>,
+    /// The single missing nonce that would make queued transactions executable.
+    pub(super) indexed_gap: Option<u64>,
 }
 
-impl Queue {
-    /// Returns the place of the sender by its first executable transaction, if it has one.
+impl SenderQueue {
+    /// Returns the sender's key in the index of heads, if it has an executable transaction.
     pub(super) fn head_key(&self, sender: Address, base_fee: u64) -> Option<HeadKey> {
-        self.txs.get(&self.state.nonce).map(|pooled| HeadKey {
+        self.txs.get(&self.account.nonce).map(|pooled| HeadKey {
             price: Reverse(price(&pooled.tx, base_fee)),
-            seq: pooled.seq,
+            arrival_number: pooled.arrival_number,
             sender,
         })
     }
 
-    /// Returns the place of the sender by its last transaction, if it has one.
+    /// Returns the sender's key in the index of tails, if it has any transaction.
     pub(super) fn tail_key(&self, sender: Address, base_fee: u64) -> Option<TailKey> {
         self.txs.last_key_value().map(|(nonce, pooled)| TailKey {
-            rank: Rank::of(*nonce < self.ready, pooled.is_own),
+            rank: EvictionRank::of(*nonce < self.first_missing_nonce, pooled.is_own),
             price: price(&pooled.tx, base_fee),
-            seq: Reverse(pooled.seq),
+            arrival_number: Reverse(pooled.arrival_number),
             sender,
         })
     }
 
-    /// Applies the account's new state. Returns what leaves the queue, each with the reason unless its nonce is used.
-    pub(super) fn renew(&mut self, state: SenderState) -> Vec<(Pooled, Option<DropReason>)> {
-        self.state = state;
-        self.ready = state.nonce;
-        let leaves = |(nonce, pooled): (&u64, &Pooled)| match *nonce < state.nonce {
-            true => Some((*nonce, None)),
-            false => fault(&state, &pooled.tx).map(|why| (*nonce, Some(why))),
+    /// Applies the account's new state, and returns the transactions that this removes. Each comes
+    /// with its drop reason, or with `None` if its nonce is used.
+    pub(super) fn apply_state(
+        &mut self,
+        state: SenderState,
+    ) -> Vec<(PooledTx, Option<DropReason>)> {
+        self.account = state;
+        self.first_missing_nonce = state.nonce;
+
+        let must_leave = |(nonce, pooled): (&u64, &PooledTx)| {
+            if *nonce < state.nonce {
+                Some((*nonce, None))
+            } else {
+                drop_reason(&state, &pooled.tx).map(|reason| (*nonce, Some(reason)))
+            }
         };
-        let gone: Vec<(u64, Option<DropReason>)> = self.txs.iter().filter_map(leaves).collect();
-        let mut taken = Vec::with_capacity(gone.len());
-        for (nonce, why) in gone {
+        let leaving: Vec<(u64, Option<DropReason>)> =
+            self.txs.iter().filter_map(must_leave).collect();
+
+        let mut removed = Vec::with_capacity(leaving.len());
+        for (nonce, reason) in leaving {
             if let Some(pooled) = self.txs.remove(&nonce) {
-                self.cost = self.cost.saturating_sub(pooled.tx.max_cost());
-                taken.push((pooled, why));
+                self.total_cost = self.total_cost.saturating_sub(pooled.tx.max_cost());
+                removed.push((pooled, reason));
             }
         }
-        taken
+        removed
     }
 
-    pub(super) fn advance_ready(&mut self) {
-        self.ready = self.ready.max(self.state.nonce);
-        while self.txs.contains_key(&self.ready) {
-            self.ready += 1;
+    /// Moves `first_missing_nonce` past all consecutive nonces that have a transaction.
+    pub(super) fn advance_first_missing_nonce(&mut self) {
+        self.first_missing_nonce = self.first_missing_nonce.max(self.account.nonce);
+        while self.txs.contains_key(&self.first_missing_nonce) {
+            self.first_missing_nonce += 1;
         }
     }
 }

@@ -1,32 +1,32 @@
-//! Hashes in the order of their arrival.
+//! The hashes of recently mined transactions.
 
 use std::collections::{HashSet, VecDeque};
 
 use alloy_primitives::B256;
 
 /// Hashes of mined transactions that are remembered; the oldest is forgotten first.
-const RECENTLY_MINED: usize = 16_384;
+const MAX_RECENT_HASHES: usize = 16_384;
 
-/// The newest [`RECENTLY_MINED`] hashes.
+/// The newest [`MAX_RECENT_HASHES`] hashes.
 #[derive(Debug, Default)]
 pub(super) struct RecentHashes {
-    order: VecDeque<B256>,
-    known: HashSet<B256>,
+    insertion_order: VecDeque<B256>,
+    hashes: HashSet<B256>,
 }
 
 impl RecentHashes {
     pub(super) fn insert(&mut self, hash: B256) {
-        if self.known.insert(hash) {
-            self.order.push_back(hash);
-            if self.order.len() > RECENTLY_MINED
-                && let Some(oldest) = self.order.pop_front()
+        if self.hashes.insert(hash) {
+            self.insertion_order.push_back(hash);
+            if self.insertion_order.len() > MAX_RECENT_HASHES
+                && let Some(oldest) = self.insertion_order.pop_front()
             {
-                self.known.remove(&oldest);
+                self.hashes.remove(&oldest);
             }
         }
     }
 
     pub(super) fn contains(&self, hash: &B256) -> bool {
-        self.known.contains(hash)
+        self.hashes.contains(hash)
     }
 }

@@ -1,36 +1,40 @@
 //! The room that a pool has for transactions of its node's clients.
 //!
-//! A node that accepted until its pool was full would accept what other nodes have no place for any more: their pools are
-//! as full. So clients have a part of the places ([`TxPoolLimits::for_clients`](super::TxPoolLimits)). Once half of them are
-//! taken, nothing behind a missing nonce is accepted, and from each sender its share only; once all are, only what
-//! pays more than the cheapest. The shares leave one free for the next sender, and the [reserve](crate::reserve) is for the next
-//! client address. Under a lasting backlog the places shrink to [what blocks take](crate::throughput).
+//! If a node accepted transactions until its pool was full, other nodes could not take them,
+//! because their pools are just as full. So clients get only a part of the pool's *places*, each of
+//! which holds one transaction ([`TxPoolLimits::client_places`](super::TxPoolLimits)). Once half of
+//! these places are taken, nothing behind a missing nonce is accepted, and each sender is limited
+//! to its share. Once all are taken, a transaction must outbid the cheapest. One share stays free
+//! for the next sender, and the [reserve](crate::reserve) serves the next client address. Under a
+//! lasting backlog, the places shrink to [what blocks take](crate::throughput).
 //!
-//! Transactions behind a missing nonce have as many places again. Without that bound, clients that send on after a refusal
-//! fill the pool with them. Each that is evicted then leaves another gap, until hardly a sender has an executable transaction.
+//! Transactions behind a missing nonce have a separate limit of the same size. Without it, clients
+//! that keep sending after a refusal would fill the pool with them. Each eviction would then leave
+//! another gap, until hardly any sender had an executable transaction.
 
 use axolotl_ledger::transaction::FeeCaps;
 
 use super::{limits::TxPoolError, queue::price_of};
 
-/// Transactions up to which a sender may use the reserve, however small many senders make its share.
+/// A sender may use the reserve until it has this many transactions, even if there are so many
+/// senders that its share is smaller.
 const MIN_RESERVE_SHARE: usize = 128;
 
-/// How full a pool is, as clients find it.
+/// How full the pool is, from the clients' point of view.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
-    /// Executable transactions up to which clients are served.
+    /// The number of executable transactions up to which clients need not outbid others.
     pub(super) places: usize,
-    /// Executable transactions from which on each sender gets only its share.
-    pub(super) shared_from: usize,
+    /// The number of executable transactions at which each sender becomes limited to its share.
+    pub(super) fair_share_threshold: usize,
     /// Executable transactions in the pool.
-    pub(super) executable: usize,
+    pub(super) executable_count: usize,
     /// Transactions behind a missing nonce in the pool.
-    pub(super) queued: usize,
+    pub(super) queued_count: usize,
     /// Senders in the pool.
-    pub(super) senders: usize,
-    /// The least that the last transaction of a sender pays, if it is executable.
-    pub(super) cheapest: Option<i128>,
+    pub(super) sender_count: usize,
+    /// The lowest price among the senders' last transactions that are executable.
+    pub(super) cheapest_price: Option<i128>,
     /// Base fee by which prices are compared.
     pub(super) base_fee: u64,
 }
@@ -38,45 +42,54 @@ pub(super) struct Room {
 impl Room {
     /// Returns whether there is room, whatever a transaction offers.
     pub(super) fn is_open(&self) -> bool {
-        self.executable < self.places
+        self.executable_count < self.places
     }
 
     /// Returns whether a transaction offers more than the cheapest.
     pub(super) fn is_outbid_by(&self, fees: FeeCaps) -> bool {
         let price = price_of(fees, self.base_fee);
-        self.cheapest.is_none_or(|cheapest| cheapest < price)
+        self.cheapest_price.is_none_or(|cheapest| cheapest < price)
     }
 
+    /// Returns each sender's share of the places. One share stays free for the next sender.
     fn share(&self) -> usize {
-        self.places / (self.senders + 1)
+        self.places / (self.sender_count + 1)
     }
 
-    /// Returns whether a sender with `count` transactions in the pool may use the reserve. One that floods would use it up for
-    /// the other senders at its address.
+    /// Returns whether a sender with `count` transactions in the pool may use the reserve. A
+    /// flooding sender may not, because it would leave nothing for other senders at the same IP
+    /// address.
     pub(super) fn may_use_reserve(&self, count: usize) -> bool {
         count < self.share().max(MIN_RESERVE_SHARE.min(self.places / 2))
     }
 
-    /// Checks whether a transaction with a new nonce is accepted from a sender that has `count` others in the pool.
+    /// Checks whether a transaction with a new nonce is accepted from a sender that has `count`
+    /// others in the pool.
     ///
     /// # Errors
-    /// [`TxPoolError::Full`], also when the sender has its share: that depends on the load, not on a limit of the account.
+    /// [`TxPoolError::Full`], even if only the sender's share is used up, because the share depends
+    /// on the load and is not a limit of the account.
     pub(super) fn check(
         &self,
         fees: FeeCaps,
         count: usize,
         is_behind_gap: bool,
     ) -> Result<(), TxPoolError> {
-        if is_behind_gap && self.queued >= self.places {
+        if is_behind_gap && self.queued_count >= self.places {
             return Err(TxPoolError::Full);
         }
-        if self.executable < self.shared_from {
+        if self.executable_count < self.fair_share_threshold {
             return Ok(());
         }
-        if is_behind_gap || !(self.is_open() || self.is_outbid_by(fees)) {
+
+        // The pool is busy, so stricter rules apply.
+        let may_get_place = self.is_open() || self.is_outbid_by(fees);
+        if is_behind_gap || !may_get_place {
             return Err(TxPoolError::Full);
         }
-        if count > 0 && count >= self.share() {
+
+        let has_used_share = count > 0 && count >= self.share();
+        if has_used_share {
             return Err(TxPoolError::Full);
         }
         Ok(())

@@ -56,7 +56,7 @@ fn places(txs: &[Tx]) -> Vec<(Address, u64)> {
 }
 
 #[test]
-fn refusals_speak_geths_words() {
+fn refusals_use_geths_error_messages() {
     let pool = txpool(limits(100));
     let known = tx(0, 5, 10 * GWEI, GWEI);
     pool.add(Arc::clone(&known), TxOrigin::Local, rich(5))
@@ -138,7 +138,7 @@ fn refusals_speak_geths_words() {
 }
 
 #[test]
-fn a_replacement_pays_ten_percent_more_twice() {
+fn a_replacement_must_raise_fee_cap_and_tip_by_ten_percent() {
     let table = [
         // fee cap, tip, taken: the old one pays 1,000 and 100
         (1_100, 110, true),
@@ -216,7 +216,7 @@ fn a_gap_is_no_work_until_it_is_filled() {
 }
 
 #[test]
-fn the_cheapest_last_ones_make_room() {
+fn a_full_pool_evicts_the_cheapest_last_transaction_of_a_sender() {
     let pool = txpool(limits(4));
     let cheap = [tx(0, 0, 9 * GWEI, GWEI), tx(0, 1, 9 * GWEI, GWEI)];
     let dear = tx(1, 0, 9 * GWEI, 5 * GWEI);
@@ -305,7 +305,7 @@ fn a_pool_without_room_admits_what_closes_a_gap() {
 }
 
 #[test]
-fn a_large_one_that_does_not_fit_changes_nothing() {
+fn a_large_transaction_that_does_not_fit_evicts_nothing() {
     let mut bounds = limits(100);
     bounds.max_bytes = 10_000;
     let pool = txpool(bounds);
@@ -423,7 +423,7 @@ fn filling_a_block_looks_at_few_senders() {
 }
 
 #[test]
-fn who_has_work_is_not_woken_for_more() {
+fn a_listener_that_has_work_is_not_woken_again() {
     let pool = txpool(limits(100));
     let changed = pool.changed();
     let is_woken = || {
@@ -445,7 +445,7 @@ fn who_has_work_is_not_woken_for_more() {
 }
 
 #[test]
-fn what_left_without_a_block_has_a_reason() {
+fn dropped_transactions_have_a_reason() {
     let pool = txpool(limits(3));
     let own: Vec<Tx> = (0..3).map(|from| tx(from, 0, 9 * GWEI, GWEI)).collect();
     own.iter().for_each(|tx| drop(add(&pool, tx).unwrap()));
@@ -466,7 +466,7 @@ fn what_left_without_a_block_has_a_reason() {
 }
 
 #[test]
-fn what_blocks_pass_over_is_found() {
+fn own_transactions_that_blocks_skipped_are_found() {
     let pool = txpool(limits(100));
     let txs: Vec<Tx> = (0..6).map(|from| tx(from, 0, 9 * GWEI, GWEI)).collect();
     for (tx, origin) in txs.iter().zip([
@@ -514,7 +514,7 @@ fn after_a_jump_every_sender_is_checked() {
 }
 
 #[test]
-fn what_no_block_takes_is_given_up() {
+fn a_transaction_is_dropped_after_too_many_empty_blocks() {
     let pool = txpool(limits(100));
     add(&pool, &tx(0, 0, 9 * GWEI, GWEI)).unwrap();
     let mut blocks = 0;
@@ -531,7 +531,7 @@ fn what_no_block_takes_is_given_up() {
 }
 
 #[test]
-fn what_no_block_can_hold_is_dropped_at_once() {
+fn a_transaction_that_no_block_can_hold_is_dropped_at_once() {
     let pool = txpool(limits(100));
     let hopeless = tx(0, 0, 9 * GWEI, 2 * GWEI);
     for tx in [

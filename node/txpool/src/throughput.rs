@@ -4,50 +4,63 @@ use std::time::Duration;
 
 use axolotl_common::limits::BURST_TRANSACTIONS;
 
-/// The target for the wait, and the least time over which the rate is measured.
+/// The target for how long a transaction waits, and the shortest period over which the rate is
+/// measured.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Fewest places: a burst, and some for the senders that had no part in it.
+/// The lowest limit: one burst, plus some places for senders that had no part in it.
 const MIN_PLACES: usize = BURST_TRANSACTIONS + BURST_TRANSACTIONS / 8;
-/// Blocks for which there is always room, however rare they are: the one being decided, and the next.
+/// There is always room for this many blocks of transactions, however rare blocks are: the block
+/// being decided, and the next.
 const MIN_BLOCKS: usize = 2;
 
-/// The chain's rate under a backlog. Without one, the rate only shows the demand.
+/// Measures the chain's transaction rate under a backlog. Without a backlog, the rate would show
+/// only the demand, not the capacity.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Throughput {
-    window: Option<Window>,
-    /// Places for clients; `None` without a lasting backlog.
+    window: Option<MeasurementWindow>,
+    /// How many executable transactions the room for clients holds; `None` without a lasting
+    /// backlog.
     pub(super) places: Option<usize>,
 }
 
+/// The period over which the rate is being measured.
 #[derive(Clone, Copy, Debug, Default)]
-struct Window {
-    start: Duration,
-    blocks: usize,
-    mined: usize,
+struct MeasurementWindow {
+    started_at: Duration,
+    block_count: usize,
+    mined_transactions: usize,
     had_backlog: bool,
 }
 
 impl Throughput {
-    /// Records a block that held `mined` transactions and left `waiting` executable ones. `now` is the age of the pool.
+    /// Records a block that held `mined` transactions and left `waiting` executable ones. `now` is
+    /// the age of the pool.
     pub(super) fn on_block(&mut self, now: Duration, mined: usize, waiting: usize) {
         let mut has_backlog = mined + waiting >= BURST_TRANSACTIONS;
-        if let Some(window) = self.window.as_mut().filter(|_| waiting > 0) {
-            window.blocks += 1;
-            window.mined += mined;
+        if waiting > 0
+            && let Some(window) = self.window.as_mut()
+        {
+            window.block_count += 1;
+            window.mined_transactions += mined;
             window.had_backlog |= has_backlog;
-            let elapsed = now.saturating_sub(window.start);
+            let elapsed = now.saturating_sub(window.started_at);
             if elapsed < WINDOW {
                 return;
             }
-            let by_rate = (window.mined as f64 * WINDOW.div_duration_f64(elapsed)) as usize;
-            let by_blocks = MIN_BLOCKS * window.mined / window.blocks;
+
+            // The window is complete. Allow as many transactions as blocks take within `WINDOW`.
+            let by_rate =
+                (window.mined_transactions as f64 * WINDOW.div_duration_f64(elapsed)) as usize;
+            let by_blocks = MIN_BLOCKS * window.mined_transactions / window.block_count;
             self.places = Some(by_rate.max(by_blocks).max(MIN_PLACES));
             has_backlog = window.had_backlog;
         }
+
+        // Start a new window while the backlog lasts. Otherwise lift the limit.
         if has_backlog && waiting > 0 {
-            self.window = Some(Window {
-                start: now,
-                ..Window::default()
+            self.window = Some(MeasurementWindow {
+                started_at: now,
+                ..MeasurementWindow::default()
             });
         } else {
             *self = Self::default();

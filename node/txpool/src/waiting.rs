@@ -3,7 +3,7 @@
 use alloy_primitives::U256;
 use axolotl_ledger::Tx;
 
-use super::{interrupted::InterruptedSet, queue::Queue};
+use super::{interrupted::InterruptedSet, queue::SenderQueue};
 
 /// What keeps a transaction out of the next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,35 +60,41 @@ impl WaitReason {
 pub struct WaitingPage {
     /// Transactions in the whole pool.
     pub total: usize,
-    /// Those of the page, by sender and nonce.
+    /// The transactions of this page, ordered by sender and nonce.
     pub transactions: Vec<(Tx, WaitReason)>,
 }
 
 /// Returns a sender's transactions by nonce, with why each waits for a block with this base fee.
 pub(super) fn reasons<'a>(
-    queue: &'a Queue,
+    queue: &'a SenderQueue,
     interrupted: &'a InterruptedSet,
     base_fee: u64,
 ) -> impl Iterator<Item = (&'a Tx, WaitReason)> {
-    let (mut cost, mut first_held) = (U256::ZERO, None);
+    let mut cumulative_cost = U256::ZERO;
+    let mut first_blocked_nonce = None;
+
     queue.txs.iter().map(move |(&nonce, pooled)| {
         let tx = &pooled.tx;
-        cost = cost.saturating_add(tx.max_cost());
-        let reason = if nonce >= queue.ready {
-            WaitReason::NonceGap { nonce: queue.ready }
+        cumulative_cost = cumulative_cost.saturating_add(tx.max_cost());
+
+        let reason = if nonce >= queue.first_missing_nonce {
+            WaitReason::NonceGap {
+                nonce: queue.first_missing_nonce,
+            }
         } else if tx.effective_tip(base_fee).is_none() {
             WaitReason::FeeBelowBaseFee
-        } else if cost > queue.state.balance {
+        } else if cumulative_cost > queue.account.balance {
             WaitReason::InsufficientFunds
         } else if interrupted.is_heavy(&tx.hash()) {
             WaitReason::SlowExecution
-        } else if let Some(nonce) = first_held {
+        } else if let Some(nonce) = first_blocked_nonce {
             WaitReason::BehindEarlier { nonce }
         } else {
             WaitReason::NextInLine
         };
+
         if reason != WaitReason::NextInLine {
-            first_held.get_or_insert(nonce);
+            first_blocked_nonce.get_or_insert(nonce);
         }
         (tx, reason)
     })

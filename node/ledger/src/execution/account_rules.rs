@@ -1,4 +1,4 @@
-//! Account rules: a contract of the chain's own decides which transactions may be in a block
+//! Account rules: a contract on the chain decides which transactions may be in a block
 //! (decision 95).
 //!
 //! Before each transaction, and after the check of its sender's role, the ledger calls
@@ -45,8 +45,8 @@ use crate::{
     transaction::{Transaction, TransactionError},
 };
 
-/// Gas of one call. A rule behind a proxy that reads a few lists takes a fifth of it, and the
-/// slowest use of all of it takes 20 ms.
+/// The gas limit of one call to the rules. A rule behind a proxy that reads a few lists needs a
+/// fifth of this gas, and the slowest code that uses all of it takes 20 ms.
 pub const MAX_RULE_GAS: u64 = 200_000;
 
 /// Selector of `transactionAllowed`.
@@ -108,7 +108,8 @@ pub fn check_account_rules(
     }
 }
 
-/// Calls the rules for the next transaction of `evm`. If the time runs out, there is no verdict.
+/// Asks the rules contract about `tx`, which `evm` executes next. If the time runs out, there is no
+/// verdict.
 pub(super) fn call(
     evm: &mut Evm<'_>,
     contract: Address,
@@ -118,13 +119,14 @@ pub(super) fn call(
     evm.ctx.tx = TxEnv {
         caller: Address::ZERO,
         kind: contract.into(),
-        data: arguments(tx),
+        data: call_data(tx),
         gas_limit: MAX_RULE_GAS,
         ..TxEnv::default()
     };
 
-    // Without this step, precompiles would be warm only after an earlier transaction. A builder
-    // that has tried one and left it out would then count other gas than the validators.
+    // Without `load_accounts`, precompiles would be warm only after an earlier transaction. A
+    // builder that has tried a transaction and left it out would then count a different amount of
+    // gas than the validators.
     let mut handler = StaticCall(PhantomData);
     let outcome = handler
         .load_accounts(evm)
@@ -147,7 +149,8 @@ pub(super) fn call(
     })
 }
 
-fn arguments(tx: &Transaction) -> Bytes {
+/// Returns the ABI-encoded call of `transactionAllowed` for `tx`.
+fn call_data(tx: &Transaction) -> Bytes {
     let envelope = tx.envelope();
     let payload = envelope.input();
     let words = [
@@ -163,14 +166,14 @@ fn arguments(tx: &Transaction) -> Bytes {
     let mut data = SELECTOR.to_vec();
     data.extend(words.iter().flatten());
     data.extend_from_slice(payload);
-    data.resize(
-        data.len() + payload.len().next_multiple_of(32) - payload.len(),
-        0,
-    );
+
+    // The ABI pads `bytes` to whole words.
+    let padding_bytes = payload.len().next_multiple_of(32) - payload.len();
+    data.resize(data.len() + padding_bytes, 0);
     data.into()
 }
 
-/// revm's handler, whose outermost call is static.
+/// revm's mainnet handler, except that the outermost call is static.
 struct StaticCall<'a>(PhantomData<Evm<'a>>);
 
 impl<'a> Handler for StaticCall<'a> {

@@ -13,13 +13,13 @@ use axolotl_cores::Cores;
 pub(super) use self::run::begin_block;
 use self::{
     partial::PartialBlock,
-    run::{FinishedRun, Included, Run, SuspendedRun},
+    run::{FinishedRun, Inclusion, Run, SuspendedRun},
 };
 use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
     deadline::TimeLimit,
     evm::EvmRejection,
-    records::{Governance, requests_of},
+    records::{Governance, select_requests},
     schedules::{Schedules, SystemWrite},
 };
 use crate::{
@@ -32,13 +32,16 @@ use crate::{
     transaction::{TransactionError, Tx},
 };
 
-/// Transactions for which another core is used for their root and that of their receipts.
+/// The number of transactions that justify a core when a block's roots are computed. With a second
+/// core, the transaction and receipt roots are computed in parallel with the state root.
 const TRANSACTIONS_PER_CORE: usize = 128;
 
-/// Builds the block after `parent`: `state` is the one after `parent`, `governance` names the
-/// validators that vote on it. A request that the block cannot hold is left out; a record that is due
-/// is put in. A transaction that does not end in the time that `limit` gives is left out, see
-/// [`TxSource::interrupted`]; `txs` says when the block is to be closed.
+/// Builds the block after `parent`. `state` is the state after `parent`, and `governance` names the
+/// validators that vote on the new block.
+///
+/// A request that the block may not carry is left out, and a record that is due is put in. A
+/// transaction that does not finish within `limit` is left out, see [`TxSource::interrupted`]. The
+/// block is closed when `txs` ends or the gas is used up.
 ///
 /// # Errors
 /// When the attributes do not follow the parent, or the state cannot be read.
@@ -65,13 +68,17 @@ pub fn build_block(
     let schedules = Schedules::read(spec, state)?;
     let mut header = header_after(&schedules, parent, parent_hash, timestamp, &builder)?;
     let rules = schedules.rules_of(spec, &header)?;
-    let mut requests = requests_of(spec, governance, &header, requests);
-    let writes = schedules.writes(spec, header.number, &requests);
-    let writes = writes.unwrap_or_else(|_| {
-        requests.clear();
-        Vec::new()
-    });
-    let mut room = max_transactions_bytes(&rules.params);
+
+    // Leave out a record whose change is not allowed at this height.
+    let mut requests = select_requests(spec, governance, &header, requests);
+    let writes = schedules
+        .writes(spec, header.number, &requests)
+        .unwrap_or_else(|_| {
+            requests.clear();
+            Vec::new()
+        });
+
+    let mut remaining_bytes = max_transactions_bytes(&rules.params);
     let mut run = Run::start(spec, (&header, rules), state, limit)?;
     run.reserve_for_building(spec);
     header.requests_hash = Some(requests_hash(&requests));
@@ -79,8 +86,9 @@ pub fn build_block(
 
     while run.gas_left() >= MIN_TRANSACTION_GAS {
         let Some(tx) = txs.next() else { break };
-        let size = tx.encoded_len();
-        if size > room {
+
+        let tx_bytes = tx.encoded_len();
+        if tx_bytes > remaining_bytes {
             txs.skip_sender(&tx, &SkipReason::Bytes);
             continue;
         }
@@ -88,20 +96,22 @@ pub fn build_block(
             txs.skip_sender(&tx, &SkipReason::Gas);
             continue;
         }
+
         match run.transact(&tx) {
-            Ok(Included::Yes) => {
-                room -= size;
+            Ok(Inclusion::Included) => {
+                remaining_bytes -= tx_bytes;
                 draft.transactions.push(tx);
                 txs.included(&draft);
             }
-            Ok(Included::LogsDoNotFit { bytes, limit }) if bytes > limit => {
+            // These logs would not even fit into an empty block.
+            Ok(Inclusion::LogsDoNotFit { bytes, limit }) if bytes > limit => {
                 txs.discard(&tx, &TransactionError::LogsTooLong { bytes, limit });
             }
-            Ok(Included::LogsDoNotFit { .. }) => {
+            Ok(Inclusion::LogsDoNotFit { .. }) => {
                 txs.skip_sender(&tx, &SkipReason::Logs);
             }
             Err(EvmRejection::Transaction(why)) if why.is_final() => txs.discard(&tx, &why),
-            // If it stayed, every block would pay for its check again.
+            // If the transaction stayed in the txpool, every block would pay to check it again.
             Err(EvmRejection::Transaction(
                 why @ TransactionError::RefusedByAccountRules { .. },
             )) => {
@@ -117,8 +127,8 @@ pub fn build_block(
     finish(draft, run.suspend(), state, writes, cores)
 }
 
-/// Executes a block on top of `parent` and compares all that follows with its header: `state` is
-/// the one after `parent`, `governance` names the validators that vote on the block.
+/// Executes a block on top of `parent`, and compares the results with the block's header. `state`
+/// is the state after `parent`, and `governance` names the validators that vote on the block.
 ///
 /// # Errors
 /// When the block is not valid, the state cannot be read, or the time that `limit` gives is over.
@@ -139,11 +149,11 @@ pub fn execute_block(
     let found = block.header.clone();
     let executed = PartialBlock::start(spec, parent, parent_hash, state, governance, block, limit)?
         .finish(state, limit, cores)?;
-    compare(&found, &executed.block.header)?;
+    compare_headers(&found, &executed.block.header)?;
     Ok(executed)
 }
 
-/// The header of the block after `parent`, but for what follows from its contents.
+/// Returns the header of the block after `parent`, without the fields that depend on its contents.
 pub(super) fn header_after(
     schedules: &Schedules,
     parent: &Header,
@@ -158,6 +168,7 @@ pub(super) fn header_after(
             expected: format!("{} or later", parent.timestamp),
         });
     }
+
     let number = parent.number + 1;
     let params = schedules.params.at(Height(number));
     Ok(Header {
@@ -180,12 +191,13 @@ pub(super) fn header_after(
     })
 }
 
-/// Names the first field in which a header differs from what it must be.
-fn compare(found: &Header, expected: &Header) -> Result<(), InvalidBlock> {
+/// Compares two headers. The error names the first field in which they differ.
+fn compare_headers(found: &Header, expected: &Header) -> Result<(), InvalidBlock> {
     if found == expected {
         return Ok(());
     }
-    macro_rules! fields {
+
+    macro_rules! compare_fields {
         ($($field:ident $name:literal),* $(,)?) => {
             $(if found.$field != expected.$field {
                 return Err(InvalidBlock::Header {
@@ -196,7 +208,7 @@ fn compare(found: &Header, expected: &Header) -> Result<(), InvalidBlock> {
             })*
         };
     }
-    fields! {
+    compare_fields! {
         parent_hash "parentHash", number "number", timestamp "timestamp",
         extra_data "extraData", beneficiary "miner", gas_limit "gasLimit",
         base_fee_per_gas "baseFeePerGas", mix_hash "mixHash", nonce "nonce",
@@ -206,6 +218,8 @@ fn compare(found: &Header, expected: &Header) -> Result<(), InvalidBlock> {
         transactions_root "transactionsRoot", gas_used "gasUsed", logs_bloom "logsBloom",
         receipts_root "receiptsRoot", state_root "stateRoot",
     }
+
+    // The headers differ only in a field that is not listed above.
     Err(InvalidBlock::Header {
         field: "hash",
         found: "fields of a later fork".into(),
@@ -213,7 +227,8 @@ fn compare(found: &Header, expected: &Header) -> Result<(), InvalidBlock> {
     })
 }
 
-/// Completes the header of a block that was executed. `writes` are those of its record.
+/// Completes the header of a block that was executed. `writes` are the state changes that its
+/// record causes.
 fn finish(
     draft: Block,
     run: SuspendedRun,
@@ -234,19 +249,21 @@ fn finish(
         }
         reverse = diff.inverse(state)?;
     }
-    let (tries, (transactions_root, (receipts_root, logs_bloom))) =
-        cores.for_work(receipts.len(), TRANSACTIONS_PER_CORE).join(
-            || update_tries(state, &mut diff, cores),
-            || {
-                (
-                    draft.transactions_root(),
-                    receipts_root_and_bloom(&receipts),
-                )
-            },
-        );
+
+    let compute_body_roots = || {
+        (
+            draft.transactions_root(),
+            receipts_root_and_bloom(&receipts),
+        )
+    };
+    let (tries, body_roots) = cores
+        .for_work(receipts.len(), TRANSACTIONS_PER_CORE)
+        .join(|| update_tries(state, &mut diff, cores), compute_body_roots);
+    let (transactions_root, (receipts_root, logs_bloom)) = body_roots;
     let (state_root, branches) =
         tries.map_err(|StateError(why)| StateError(format!("state root: {why}")))?;
     reverse.branches = branches;
+
     let header = Header {
         state_root,
         transactions_root,

@@ -1,4 +1,4 @@
-//! Calls of clients, which change nothing.
+//! Executes clients' calls without changing the state: plain calls, gas estimates and access lists.
 
 use alloy_consensus::Header;
 use alloy_eips::eip2930::AccessList;
@@ -28,9 +28,9 @@ use crate::{
 
 /// Gas of a plain transfer.
 const TRANSFER_GAS: u64 = 21_000;
-/// What a transfer leaves to the contract that it goes to (geth: `CallStipend`).
+/// The free gas that a transfer of value gives to the receiving contract (geth: `CallStipend`).
 const CALL_STIPEND: u64 = 2_300;
-/// An estimate may be this many thousandths too high (geth: 1.5 %): the search ends sooner.
+/// An estimate may be this many thousandths too high (geth: 1.5 %), so that the search ends sooner.
 const ESTIMATE_ERROR_THOUSANDTHS: u64 = 15;
 
 /// Runs a call on the state after the block of `header`, with that block's environment. The state
@@ -40,7 +40,8 @@ const ESTIMATE_ERROR_THOUSANDTHS: u64 = 15;
 /// fee pays none and sees a base fee of zero.
 ///
 /// # Errors
-/// When the call cannot be tried, or the time that `limit` gives is over; one that reverts is an outcome.
+/// When the call cannot be executed, or `limit` has no time left. A revert is an outcome, not an
+/// error.
 #[allow(clippy::too_many_arguments, reason = "the inputs of a call")]
 pub fn call(
     spec: &ChainSpec,
@@ -52,14 +53,18 @@ pub fn call(
     limit: &dyn TimeLimit,
 ) -> Result<CallOutcome, CallError> {
     let gas = request.gas.unwrap_or(gas_cap).min(gas_cap);
-    let mut session = Session::new(spec, header, state, request, overrides, limit)?;
-    let tried = session.run(gas).map_err(|refusal| refused(refusal, gas))?;
-    Ok(tried.outcome)
+    let mut session = CallSession::new(spec, header, state, request, overrides, limit)?;
+    let attempt = session
+        .run(gas)
+        .map_err(|refusal| to_call_error(refusal, gas))?;
+    Ok(attempt.outcome)
 }
 
-/// The least gas limit with which the call succeeds, or up to 1.5 % more, found by bisection as
-/// geth does; or how it ends with all the gas that it may have. Unlike [`call`], it needs the caller's permission to send.
-/// If time runs out during the search, the result is the least gas limit that has succeeded.
+/// Returns the lowest gas limit with which the call succeeds, or up to 1.5 % more, found by
+/// bisection as in geth. If the call fails with all the gas that it may have, returns its outcome.
+///
+/// Unlike for [`call`], the caller needs permission to send. If time runs out during the search,
+/// the result is the lowest gas limit that has succeeded.
 ///
 /// # Errors
 /// When the call cannot be tried, or `limit` stops its first execution.
@@ -73,7 +78,9 @@ pub fn estimate_gas(
     gas_cap: u64,
     limit: &dyn TimeLimit,
 ) -> Result<Result<u64, CallOutcome>, CallError> {
-    let mut session = Session::new(spec, header, state, request, overrides, limit)?;
+    let mut session = CallSession::new(spec, header, state, request, overrides, limit)?;
+
+    // Find the upper bound of the search: the most gas that the call may have.
     let mut high = match request.gas {
         Some(gas) if gas >= TRANSFER_GAS => gas,
         _ => header.gas_limit,
@@ -91,38 +98,47 @@ pub fn estimate_gas(
         high = high.min((available / U256::from(fee_cap)).saturating_to());
     }
     high = high.min(gas_cap);
-    // The transaction would be refused, or fail. A caller that names no account does not know yet who will send.
+
+    // Without the right role, the real transaction would be refused or fail. Skip the check if the
+    // request names no sender, because the client does not know yet who will send.
     if session.rules.params.requires_account_roles && !request.from.is_zero() {
         permit(&mut session.evm, request.from, request.to.is_none())
-            .map_err(|refusal| refused(refusal, high))?;
+            .map_err(|refusal| to_call_error(refusal, high))?;
     }
+
+    // A plain transfer to an account without code needs no search.
     if let Some(to) = request.to.filter(|_| request.input.is_empty())
         && !session.state().has_code(to)?
-        && session
-            .try_with(TRANSFER_GAS)
-            .is_ok_and(|tried| tried.is_some())
+        && matches!(session.succeeds_with(TRANSFER_GAS), Ok(true))
     {
         return Ok(Ok(TRANSFER_GAS));
     }
-    let spent = match session.try_once(high)? {
-        None => return Err(CallError::GasAllowance(high)),
-        Some(tried) => match tried.outcome {
-            CallOutcome::Success { .. } => tried.spent,
-            CallOutcome::Halt { reason, .. } if reason == OUT_OF_GAS => {
-                return Err(CallError::GasAllowance(high));
-            }
-            failed => return Ok(Err(failed)),
-        },
+
+    // If the call fails at the upper bound, there is nothing to search for.
+    let Some(attempt) = session.try_once(high)? else {
+        return Err(CallError::GasAllowance(high));
     };
-    let mut low = spent.used.saturating_sub(1);
-    // What the call needs while it runs: refunds come at its end, and each call inside it leaves
-    // a 64th behind (EIP-150).
-    let likely = (spent.at_most.saturating_add(CALL_STIPEND)).saturating_mul(64) / 63;
-    let mut guess = Some(likely).filter(|likely| *likely < high);
-    while let Some(gas) = guess.take().or_else(|| bisect(low, high)) {
-        match session.try_with(gas) {
-            Ok(Some(())) => high = gas,
-            Ok(None) => low = low.max(gas),
+    let spent = match attempt.outcome {
+        CallOutcome::Success { .. } => attempt.gas_spent,
+        CallOutcome::Halt { reason, .. } if reason == OUT_OF_GAS => {
+            return Err(CallError::GasAllowance(high));
+        }
+        failed => return Ok(Err(failed)),
+    };
+    let mut low = spent.after_refunds.saturating_sub(1);
+
+    // Try a likely limit first. A call needs more gas than it finally uses: refunds come only at
+    // its end, and each nested call withholds a 64th of the remaining gas (EIP-150).
+    let likely_limit = spent
+        .before_refunds
+        .saturating_add(CALL_STIPEND)
+        .saturating_mul(64)
+        / 63;
+    let mut first_guess = Some(likely_limit).filter(|gas| *gas < high);
+    while let Some(gas) = first_guess.take().or_else(|| bisect(low, high)) {
+        match session.succeeds_with(gas) {
+            Ok(true) => high = gas,
+            Ok(false) => low = low.max(gas),
             Err(CallError::Interrupted) => break,
             Err(error) => return Err(error),
         }
@@ -130,17 +146,20 @@ pub fn estimate_gas(
     Ok(Ok(high))
 }
 
-/// Returns the next gas limit to try between one that fails and one that succeeds; `None` when they are close enough.
+/// Returns the next gas limit to try between `low`, which fails, and `high`, which succeeds.
+/// Returns `None` when the two are close enough.
 fn bisect(low: u64, high: u64) -> Option<u64> {
     let gap = high.saturating_sub(low);
     let is_wide =
         gap > 1 && gap.saturating_mul(1_000) >= high.saturating_mul(ESTIMATE_ERROR_THOUSANDTHS);
-    // Most calls need little more than they use, so the middle is not sought far above that.
+
+    // Most calls need little more gas than they use, so try at most twice the lower bound.
     is_wide.then(|| (low + gap / 2).min(low.saturating_mul(2).max(1)))
 }
 
-/// The accounts and slots that a call touches beside its own, and its outcome when it names them. As geth does, the call is
-/// repeated until the list stays the same, since a list may change what a contract does.
+/// Returns the accounts and slots that a call touches besides its own, and the call's outcome with
+/// that access list. As in geth, the call is repeated until the list stays the same, because a list
+/// may change what a contract does.
 ///
 /// # Errors
 /// When the call cannot be tried, or the time that `limit` gives is over.
@@ -155,34 +174,37 @@ pub fn create_access_list(
     limit: &dyn TimeLimit,
 ) -> Result<(AccessList, CallOutcome), CallError> {
     let gas = request.gas.unwrap_or(gas_cap).min(gas_cap);
-    let session = Session::new(spec, header, state, request, overrides, limit)?;
+    let session = CallSession::new(spec, header, state, request, overrides, limit)?;
     let base_fee = session.base_fee;
     let tracer = AccessListInspector::new(request.access_list.clone());
     let mut evm = session.evm.with_inspector(tracer);
-    let mut list = request.access_list.clone();
+
+    let mut access_list = request.access_list.clone();
     loop {
-        let named = CallRequest {
-            access_list: list.clone(),
+        let request_with_list = CallRequest {
+            access_list: access_list.clone(),
             ..request.clone()
         };
         let tx = TxEnv {
             gas_limit: gas,
-            ..tx_env(spec, &named)?
+            ..tx_env(spec, &request_with_list)?
         };
-        let done = evm.inspect_tx(tx);
-        let done = done.map_err(|error| refusal(error, &evm.ctx, base_fee));
-        let result = done.map_err(|refusal| refused(refusal, gas))?.result;
-        let found = std::mem::take(&mut evm.inspector).into_access_list();
-        if found == list {
-            return Ok((found, outcome(result, &evm.ctx)));
+        let executed = evm
+            .inspect_tx(tx)
+            .map_err(|error| to_call_error(refusal(error, &evm.ctx, base_fee), gas))?;
+
+        let traced_list = std::mem::take(&mut evm.inspector).into_access_list();
+        if traced_list == access_list {
+            return Ok((traced_list, outcome(executed.result, &evm.ctx)));
         }
-        evm.inspector = AccessListInspector::new(found.clone());
-        list = found;
+
+        evm.inspector = AccessListInspector::new(traced_list.clone());
+        access_list = traced_list;
     }
 }
 
-/// Why a call was not executed with this gas limit.
-fn refused(refusal: EvmRejection, gas: u64) -> CallError {
+/// Converts the EVM's rejection of a call with this gas limit into the client's error.
+fn to_call_error(refusal: EvmRejection, gas: u64) -> CallError {
     match refusal {
         EvmRejection::State(error) => error.into(),
         EvmRejection::Interrupted => CallError::Interrupted,
@@ -190,7 +212,7 @@ fn refused(refusal: EvmRejection, gas: u64) -> CallError {
     }
 }
 
-/// The outcome of the call that was executed last in `context`.
+/// Returns the outcome of the call that was executed last in `context`.
 pub(super) fn outcome(
     result: ExecutionResult<HaltReason>,
     context: &EvmContext<'_>,
@@ -211,20 +233,20 @@ pub(super) fn outcome(
 }
 
 /// The outcome of a call with one gas limit.
-struct Tried {
+struct CallAttempt {
     outcome: CallOutcome,
-    spent: Spent,
+    gas_spent: GasSpent,
 }
 
-/// Gas of a call after and before refunds.
+/// The gas that a call has spent.
 #[derive(Clone, Copy)]
-struct Spent {
-    used: u64,
-    at_most: u64,
+struct GasSpent {
+    after_refunds: u64,
+    before_refunds: u64,
 }
 
 /// One call that can be tried with several gas limits.
-pub(super) struct Session<'a> {
+pub(super) struct CallSession<'a> {
     pub(super) evm: Evm<'a>,
     /// The call, without a gas limit.
     pub(super) tx: TxEnv,
@@ -232,7 +254,7 @@ pub(super) struct Session<'a> {
     rules: BlockRules,
 }
 
-impl<'a> Session<'a> {
+impl<'a> CallSession<'a> {
     pub(super) fn new(
         spec: &ChainSpec,
         header: &Header,
@@ -242,17 +264,21 @@ impl<'a> Session<'a> {
         limit: &'a dyn TimeLimit,
     ) -> Result<Self, CallError> {
         let tx = tx_env(spec, request)?;
+
+        // As in geth, a call that offers no fee sees a base fee of zero.
         let mut block = block_env(header);
         if tx.gas_price == 0 && tx.gas_priority_fee.unwrap_or_default() == 0 {
             block.basefee = 0;
         }
+
         let rules = BlockRules::of(spec, header, state)?;
         let mut cfg = cfg(spec, &rules);
         cfg.disable_nonce_check = true;
-        // As in geth, a call is not bound by EIP-7825; the node's own cap is.
+        // As in geth, a call is not bound by EIP-7825, only by the node's own gas cap.
         cfg.tx_gas_limit_cap = Some(u64::MAX);
         cfg.disable_block_gas_limit = true;
         cfg.disable_eip3607 = true;
+
         let base_fee = block.basefee;
         let mut evm = evm(cfg, block, BlockState::new(state), limit);
         override_state(&mut evm, overrides)?;
@@ -268,27 +294,29 @@ impl<'a> Session<'a> {
         &mut self.evm.ctx.journaled_state.database
     }
 
-    fn run(&mut self, gas_limit: u64) -> Result<Tried, EvmRejection> {
+    fn run(&mut self, gas_limit: u64) -> Result<CallAttempt, EvmRejection> {
         let tx = TxEnv {
             gas_limit,
             ..self.tx.clone()
         };
-        let done = self.evm.transact(tx);
-        let result = done
+        let result = self
+            .evm
+            .transact(tx)
             .map_err(|error| refusal(error, &self.evm.ctx, self.base_fee))?
             .result;
-        let spent = Spent {
-            used: result.tx_gas_used(),
-            at_most: result.gas().total_gas_spent().max(result.tx_gas_used()),
+
+        let gas_spent = GasSpent {
+            after_refunds: result.tx_gas_used(),
+            before_refunds: result.gas().total_gas_spent().max(result.tx_gas_used()),
         };
         let outcome = outcome(result, &self.evm.ctx);
-        Ok(Tried { outcome, spent })
+        Ok(CallAttempt { outcome, gas_spent })
     }
 
     /// Tries a gas limit; `None` when it is below the transaction's intrinsic gas.
-    fn try_once(&mut self, gas: u64) -> Result<Option<Tried>, CallError> {
+    fn try_once(&mut self, gas: u64) -> Result<Option<CallAttempt>, CallError> {
         match self.run(gas) {
-            Ok(tried) => Ok(Some(tried)),
+            Ok(attempt) => Ok(Some(attempt)),
             Err(EvmRejection::State(error)) => Err(error.into()),
             Err(EvmRejection::Interrupted) => Err(CallError::Interrupted),
             Err(EvmRejection::Transaction(
@@ -298,64 +326,65 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Tries a gas limit; `None` when it is too low.
-    fn try_with(&mut self, gas: u64) -> Result<Option<()>, CallError> {
-        let tried = self.try_once(gas)?;
-        Ok(tried
-            .filter(|tried| matches!(tried.outcome, CallOutcome::Success { .. }))
-            .map(|_| ()))
+    /// Returns whether the call succeeds with this gas limit.
+    fn succeeds_with(&mut self, gas: u64) -> Result<bool, CallError> {
+        let attempt = self.try_once(gas)?;
+        Ok(attempt.is_some_and(|attempt| matches!(attempt.outcome, CallOutcome::Success { .. })))
     }
 }
 
-/// Applies state overrides, and moves precompiles: one whose address is overridden answers there no more.
+/// Applies state overrides, and moves precompiles. Overriding a precompile's address removes the
+/// precompile from that address.
 pub(super) fn override_state<I>(
     evm: &mut Evm<'_, I>,
     overrides: &StateOverrides,
 ) -> Result<(), CallError> {
-    for (address, pretended) in overrides {
+    for (address, account_override) in overrides {
         if evm.precompiles.is_destination(address) {
             return Err(CallError::OverriddenByPrecompile(*address));
         }
-        if let Some(to) = pretended.move_precompile_to {
-            if evm.precompiles.at(address).is_none() {
+        if let Some(to) = account_override.move_precompile_to {
+            if evm.precompiles.original_address(address).is_none() {
                 return Err(CallError::NoPrecompile(*address));
             }
             if overrides.contains_key(&to) {
                 return Err(CallError::AlreadyOverridden(to));
             }
         }
-        evm.precompiles.take(address, pretended.move_precompile_to);
+
+        evm.precompiles
+            .remove_or_move(address, account_override.move_precompile_to);
         let database = &mut evm.ctx.journaled_state.database;
-        database.pretend(*address, pretended)?;
+        database.apply_override(*address, account_override)?;
     }
     Ok(())
 }
 
+/// Converts a client's call into revm's transaction. The caller must still set the gas limit.
 pub(super) fn tx_env(spec: &ChainSpec, request: &CallRequest) -> Result<TxEnv, CallError> {
-    let CallRequest {
-        max_fee_per_gas: fee,
-        max_priority_fee_per_gas: tip,
-        ..
-    } = *request;
-    let dynamic = fee.is_some() || tip.is_some();
-    if dynamic && request.gas_price.is_some() {
+    let fee_cap = request.max_fee_per_gas;
+    let tip = request.max_priority_fee_per_gas;
+    let has_dynamic_fee = fee_cap.is_some() || tip.is_some();
+    if has_dynamic_fee && request.gas_price.is_some() {
         return Err(CallError::TwoPrices);
     }
+
     let tx_type = if !request.authorization_list.is_empty() {
-        4
-    } else if dynamic {
-        2
+        4 // EIP-7702
+    } else if has_dynamic_fee {
+        2 // EIP-1559
     } else if !request.access_list.0.is_empty() {
-        1
+        1 // EIP-2930
     } else {
-        0
+        0 // legacy
     };
+
     let authorizations = request.authorization_list.iter().cloned().map(Either::Left);
     Ok(TxEnv {
         tx_type,
         caller: request.from,
         gas_limit: 0,
-        gas_price: request.gas_price.or(fee).unwrap_or_default(),
+        gas_price: request.gas_price.or(fee_cap).unwrap_or_default(),
         kind: request.to.map_or(TxKind::Create, TxKind::Call),
         value: request.value,
         data: request.input.clone(),

@@ -21,22 +21,22 @@ use crate::state::{
     slot_key,
 };
 
-/// Most slots of an account whose whole storage an override may replace where a state root follows from it: each takes
-/// some hundred bytes until then.
+/// The most slots that an account may have if an override replaces its whole storage and a state
+/// root must be computed. Each slot takes a few hundred bytes of memory until the root is known.
 const MAX_REPLACED_SLOTS: u64 = 100_000;
 
-/// Code that earlier transactions loaded is forgotten beyond so many bytes. Each transaction pays for its own loads, so
-/// loading it again costs no more time for the gas.
+/// The size above which the code that earlier transactions loaded is dropped from the cache. Each
+/// transaction pays gas for its own loads, so reloading does not raise the worst time per gas.
 const MAX_CACHED_CODE_BYTES: usize = 16 << 20;
 
 impl DBErrorMarker for StateError {}
 
-/// A state with what the transactions so far changed in it.
+/// A base state, overlaid with the changes of the transactions so far.
 ///
-/// An account with storage always has code or a nonce: contracts have, delegated accounts
-/// (EIP-7702) have, and a genesis is refused otherwise. Such an account is never created again, and
-/// since EIP-6780 only an account that was created in the same transaction is destroyed; so the
-/// stored slots of an account are never wiped, only set one by one.
+/// An account with storage always has code or a nonce: this holds for contracts and delegated
+/// accounts (EIP-7702), and a genesis that violates it is refused. Such an account is never created
+/// again, and since EIP-6780 only an account that was created in the same transaction is destroyed.
+/// So the stored slots of an account are never wiped, only set one by one.
 pub(super) struct BlockState<'a> {
     base: &'a dyn FlatState,
     accounts: AddressMap<CachedAccount>,
@@ -67,19 +67,21 @@ impl DetachedBlockState {
 /// Code that was read from the base, and analysed.
 #[derive(Default)]
 struct LoadedCode {
-    /// Each code, with the last transaction that used it.
+    /// Each code, with the number of the last transaction that used it.
     by_hash: B256Map<(Bytecode, u64)>,
-    bytes: usize,
-    /// Counts the transactions.
-    transaction: u64,
-    /// Bytes that the present transaction has used, cached or not: the number is the same on every node.
+    cached_bytes: usize,
+    /// The sequence number of the current transaction.
+    transaction_number: u64,
+    /// Bytes of code that the current transaction has used. Cache hits count too, so that the
+    /// number is the same on every node.
     transaction_bytes: usize,
-    /// Whether one of those contracts is larger than Ethereum allows.
-    has_large: bool,
+    /// Whether the current transaction has used a contract that is larger than Ethereum allows.
+    has_oversized_contract: bool,
 }
 
 /// An account that was read.
 struct CachedAccount {
+    /// The hash of the address, under which the state stores the account.
     key: B256,
     /// The account in the base state.
     before: Option<Account>,
@@ -87,14 +89,14 @@ struct CachedAccount {
     info: Option<AccountInfo>,
     /// Slots that were read or written.
     storage: HashMap<U256, Slot>,
-    /// Slots that are not in `storage` are zero, whatever the base says.
-    cleared: bool,
+    /// If set, slots that are not in `storage` are zero, whatever the base says.
+    is_storage_cleared: bool,
 }
 
 /// A storage slot that was read or written.
 struct Slot {
     before: U256,
-    now: U256,
+    current: U256,
 }
 
 impl<'a> BlockState<'a> {
@@ -118,20 +120,23 @@ impl<'a> BlockState<'a> {
     /// Starts to count the code of another transaction.
     pub(super) fn begin_transaction(&mut self) {
         let loaded = &mut self.loaded;
-        loaded.transaction += 1;
-        (loaded.transaction_bytes, loaded.has_large) = (0, false);
-        if loaded.bytes > MAX_CACHED_CODE_BYTES {
+        loaded.transaction_number += 1;
+        loaded.transaction_bytes = 0;
+        loaded.has_oversized_contract = false;
+
+        if loaded.cached_bytes > MAX_CACHED_CODE_BYTES {
             loaded.by_hash.clear();
-            loaded.bytes = 0;
+            loaded.cached_bytes = 0;
         }
     }
 
-    /// Returns whether the present transaction has loaded more code than `most` bytes, with a contract above Ethereum's size.
-    pub(super) fn has_loaded_more(&self, most: usize) -> bool {
-        self.loaded.has_large && self.loaded.transaction_bytes > most
+    /// Returns whether the current transaction has loaded more than `max_bytes` of code, including
+    /// a contract above Ethereum's size limit.
+    pub(super) fn exceeds_code_limit(&self, max_bytes: usize) -> bool {
+        self.loaded.has_oversized_contract && self.loaded.transaction_bytes > max_bytes
     }
 
-    /// Adds to the balance of an account, up to the largest number. Nothing at all creates no account.
+    /// Adds to the balance of an account, saturating. An amount of zero does not create an account.
     pub(super) fn credit(&mut self, address: Address, amount: U256) -> Result<(), StateError> {
         if !amount.is_zero() {
             let info = &mut self.account(address)?.info;
@@ -141,6 +146,7 @@ impl<'a> BlockState<'a> {
         Ok(())
     }
 
+    /// Returns the cached account, and reads it from the base on first use.
     fn account(&mut self, address: Address) -> Result<&mut CachedAccount, StateError> {
         Ok(match self.accounts.entry(address) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -150,85 +156,90 @@ impl<'a> BlockState<'a> {
                 entry.insert(CachedAccount {
                     key,
                     before,
-                    info: before.map(info),
+                    info: before.map(account_info),
                     storage: HashMap::default(),
-                    cleared: false,
+                    is_storage_cleared: false,
                 })
             }
         })
     }
 
     /// Applies a state override to an account.
-    pub(super) fn pretend(
+    pub(super) fn apply_override(
         &mut self,
         address: Address,
-        pretended: &StateOverride,
+        account_override: &StateOverride,
     ) -> Result<(), CallError> {
-        if pretended.state.is_some() && pretended.state_diff.is_some() {
+        if account_override.state.is_some() && account_override.state_diff.is_some() {
             return Err(CallError::TwoStates(address));
         }
+
         let base = self.base;
         let account = self.account(address)?;
         let info = account
             .info
             .get_or_insert_with(|| AccountInfo::default().without_code());
-        if let Some(balance) = pretended.balance {
+        if let Some(balance) = account_override.balance {
             info.balance = balance;
         }
-        if let Some(nonce) = pretended.nonce {
+        if let Some(nonce) = account_override.nonce {
             info.nonce = nonce;
         }
-        let code = pretended.code.clone().map(bytecode);
+        let code = account_override.code.clone().map(bytecode);
         if let Some(code) = &code {
             info.code_hash = code.hash_slow();
         }
-        if pretended.state.is_some() {
-            account.cleared = true;
+
+        // `state` replaces the whole storage, whereas `state_diff` keeps the other slots.
+        if account_override.state.is_some() {
+            account.is_storage_cleared = true;
             account
                 .storage
                 .values_mut()
-                .for_each(|slot| slot.now = U256::ZERO);
+                .for_each(|slot| slot.current = U256::ZERO);
         }
-        for slots in [&pretended.state, &pretended.state_diff]
+        for slots in [&account_override.state, &account_override.state_diff]
             .into_iter()
             .flatten()
         {
             for (slot, value) in slots {
-                let (slot, now) = ((*slot).into(), (*value).into());
+                let slot: U256 = (*slot).into();
+                let current: U256 = (*value).into();
                 match account.storage.entry(slot) {
-                    Entry::Occupied(mut entry) => entry.get_mut().now = now,
+                    Entry::Occupied(mut entry) => entry.get_mut().current = current,
                     Entry::Vacant(entry) => {
                         let before = base.storage(&account.key, &slot_key(&slot))?;
-                        entry.insert(Slot { before, now });
+                        entry.insert(Slot { before, current });
                     }
                 }
             }
         }
+
         if let Some(code) = code {
             self.code.insert(code.hash_slow(), code);
         }
         Ok(())
     }
 
-    /// Returns whether an account has code now.
+    /// Returns whether an account currently has code.
     pub(super) fn has_code(&mut self, address: Address) -> Result<bool, StateError> {
         let info = &self.account(address)?.info;
         Ok(info.as_ref().is_some_and(|info| !info.is_empty_code_hash()))
     }
 
-    /// The balance of an account now, wei.
+    /// Returns the current balance of an account, in wei.
     pub(super) fn balance(&mut self, address: Address) -> Result<U256, StateError> {
         let info = &self.account(address)?.info;
         Ok(info.as_ref().map(|info| info.balance).unwrap_or_default())
     }
 
-    /// The nonce of an account now.
+    /// Returns the current nonce of an account.
     pub(super) fn nonce(&mut self, address: Address) -> Result<u64, StateError> {
         let info = &self.account(address)?.info;
         Ok(info.as_ref().map_or(0, |info| info.nonce))
     }
 
-    /// As [`Self::diff`], where overrides may have replaced the storage of accounts.
+    /// Returns [`Self::diff`], plus the deletions for accounts whose storage an override replaced.
     ///
     /// # Errors
     /// When the base cannot be read, or one of these accounts has too much storage.
@@ -236,33 +247,40 @@ impl<'a> BlockState<'a> {
         let mut diff = self.diff();
         for (address, account) in &self.accounts {
             let before = account.before.unwrap_or_default();
-            // Nothing but an override clears an account that has storage, see above.
-            if !account.cleared || before.storage_root == EMPTY_ROOT_HASH {
+            // Only an override can clear an account that has storage; see `BlockState`.
+            if !account.is_storage_cleared || before.storage_root == EMPTY_ROOT_HASH {
                 continue;
             }
+
             let root = BranchKey {
                 account: Some(account.key),
                 prefix: Nibbles::new(),
             };
             let slots = self.base.branch(&root)?.map_or(0, |branch| branch.leaves());
             if slots > MAX_REPLACED_SLOTS {
-                let (account, limit) = (*address, MAX_REPLACED_SLOTS);
                 return Err(CallError::LargeStorage {
-                    account,
+                    account: *address,
                     slots,
-                    limit,
+                    limit: MAX_REPLACED_SLOTS,
                 });
             }
+
+            // Zero every slot of the base, and then put the current values on top.
             let mut storage = BTreeMap::new();
             let mut clear = |slot, _| {
                 storage.insert(slot, U256::ZERO);
             };
             self.base
                 .storage_from(&account.key, FIRST_KEY, LAST_KEY, &mut clear)?;
-            let set = account.storage.iter();
-            storage.extend(set.map(|(slot, value)| (slot_key(slot), value.now)));
+            storage.extend(
+                account
+                    .storage
+                    .iter()
+                    .map(|(slot, value)| (slot_key(slot), value.current)),
+            );
             diff.storage.insert(account.key, storage);
-            // The account's storage root follows from its slots, so it counts as changed.
+
+            // The storage root depends on the slots, so the account itself counts as changed.
             let info = account.info.as_ref().map(|info| Account {
                 nonce: info.nonce,
                 balance: info.balance,
@@ -281,9 +299,12 @@ impl<'a> BlockState<'a> {
             if account.before.is_none() && account.info.is_some() {
                 created.insert((*address, None));
             }
-            let slots = account.storage.iter();
-            let set = slots.filter(|(_, value)| value.before.is_zero() && !value.now.is_zero());
-            created.extend(set.map(|(slot, _)| (*address, Some(*slot))));
+
+            let new_slots = account
+                .storage
+                .iter()
+                .filter(|(_, value)| value.before.is_zero() && !value.current.is_zero());
+            created.extend(new_slots.map(|(slot, _)| (*address, Some(*slot))));
         }
         created
     }
@@ -295,32 +316,36 @@ impl<'a> BlockState<'a> {
 
     /// Returns [`Self::diff`], and the same accounts and slots as they are in the base.
     pub(super) fn diff_and_reverse(&self) -> (StateDiff, StateDiff) {
-        let (mut diff, mut reverse) = (StateDiff::default(), StateDiff::default());
+        let mut diff = StateDiff::default();
+        let mut reverse = StateDiff::default();
+
         // The maps are walked in no particular order; the results are sorted by key.
         for account in self.accounts.values() {
             let (slots, slots_before): (BTreeMap<B256, U256>, BTreeMap<B256, U256>) = account
                 .storage
                 .iter()
-                .filter(|(_, slot)| slot.now != slot.before)
+                .filter(|(_, slot)| slot.current != slot.before)
                 .map(|(slot, value)| (slot_key(slot), value))
-                .map(|(key, value)| ((key, value.now), (key, value.before)))
+                .map(|(key, value)| ((key, value.current), (key, value.before)))
                 .unzip();
+
             let before = account.before.unwrap_or_default();
-            let now = account.info.as_ref().map(|info| Account {
+            let current = account.info.as_ref().map(|info| Account {
                 nonce: info.nonce,
                 balance: info.balance,
                 code_hash: info.code_hash,
                 storage_root: before.storage_root,
             });
-            if now == account.before && slots.is_empty() {
+            if current == account.before && slots.is_empty() {
                 continue;
             }
-            if let Some(now) = now.filter(|now| now.code_hash != before.code_hash)
-                && let Some(code) = self.code.get(&now.code_hash)
+
+            if let Some(current) = current.filter(|current| current.code_hash != before.code_hash)
+                && let Some(code) = self.code.get(&current.code_hash)
             {
-                diff.code.insert(now.code_hash, code.original_bytes());
+                diff.code.insert(current.code_hash, code.original_bytes());
             }
-            diff.accounts.insert(account.key, now);
+            diff.accounts.insert(account.key, current);
             reverse.accounts.insert(account.key, account.before);
             if !slots.is_empty() {
                 diff.storage.insert(account.key, slots);
@@ -331,8 +356,8 @@ impl<'a> BlockState<'a> {
     }
 }
 
-/// An account as revm wants it.
-fn info(account: Account) -> AccountInfo {
+/// Converts an account to revm's type.
+fn account_info(account: Account) -> AccountInfo {
     AccountInfo {
         balance: account.balance,
         nonce: account.nonce,
@@ -341,8 +366,8 @@ fn info(account: Account) -> AccountInfo {
     }
 }
 
-/// Code as revm wants it. What begins like a delegation (EIP-7702) but is none is plain code: only
-/// a genesis can hold it.
+/// Converts code to revm's type. Code that starts like an EIP-7702 delegation without being a valid
+/// one is treated as plain code. Only a genesis can contain such code.
 fn bytecode(code: Bytes) -> Bytecode {
     Bytecode::new_raw_checked(code.clone()).unwrap_or_else(|_| Bytecode::new_legacy(code))
 }
@@ -359,17 +384,22 @@ impl Database for BlockState<'_> {
             return Ok(Bytecode::default());
         }
         let code = self.code_by_hash_ref(hash)?;
+
+        // Cache code that comes from the base, and count it once for each transaction that uses it.
         if !self.code.contains_key(&hash) {
             let loaded = &mut self.loaded;
-            let used = loaded
+            let previous_entry = loaded
                 .by_hash
-                .insert(hash, (code.clone(), loaded.transaction));
-            if used.is_none() {
-                loaded.bytes += code.len();
+                .insert(hash, (code.clone(), loaded.transaction_number));
+            if previous_entry.is_none() {
+                loaded.cached_bytes += code.len();
             }
-            if used.is_none_or(|(_, last)| last != loaded.transaction) {
+
+            let is_first_use_in_transaction =
+                previous_entry.is_none_or(|(_, last_user)| last_user != loaded.transaction_number);
+            if is_first_use_in_transaction {
                 loaded.transaction_bytes += code.len();
-                loaded.has_large |= code.len() as u64 > DEFAULT_MAX_CODE_BYTES;
+                loaded.has_oversized_contract |= code.len() as u64 > DEFAULT_MAX_CODE_BYTES;
             }
         }
         Ok(code)
@@ -379,23 +409,24 @@ impl Database for BlockState<'_> {
         let base = self.base;
         let account = self.account(address)?;
         Ok(match account.storage.entry(slot) {
-            Entry::Occupied(entry) => entry.get().now,
+            Entry::Occupied(entry) => entry.get().current,
             Entry::Vacant(entry) => {
-                let value = if account.cleared || account.before.is_none() {
+                let value = if account.is_storage_cleared || account.before.is_none() {
                     U256::ZERO
                 } else {
                     base.storage(&account.key, &slot_key(&slot))?
                 };
                 let slot = Slot {
                     before: value,
-                    now: value,
+                    current: value,
                 };
-                entry.insert(slot).now
+                entry.insert(slot).current
             }
         })
     }
 
-    /// The EIP-2935 contract remembers more blocks than `BLOCKHASH` may ask for.
+    /// Reads the hash from the EIP-2935 contract, which keeps more blocks than `BLOCKHASH` may ask
+    /// for.
     fn block_hash(&mut self, number: u64) -> Result<B256, StateError> {
         let slot = U256::from(number % HISTORY_SERVE_WINDOW as u64);
         self.storage(HISTORY_STORAGE_ADDRESS, slot).map(B256::from)
@@ -409,7 +440,7 @@ impl DatabaseRef for BlockState<'_> {
     fn basic_ref(&self, address: Address) -> Result<Option<AccountInfo>, StateError> {
         match self.accounts.get(&address) {
             Some(account) => Ok(account.info.clone()),
-            None => Ok(self.base.account(&account_key(&address))?.map(info)),
+            None => Ok(self.base.account(&account_key(&address))?.map(account_info)),
         }
     }
 
@@ -421,18 +452,23 @@ impl DatabaseRef for BlockState<'_> {
         if let Some(code) = self.code.get(&hash).or_else(loaded) {
             return Ok(code.clone());
         }
-        let code = self.base.code(&hash)?;
-        let code = code.ok_or_else(|| StateError(format!("the code {hash} is missing")))?;
+
+        let code = self
+            .base
+            .code(&hash)?
+            .ok_or_else(|| StateError(format!("the code {hash} is missing")))?;
         Ok(bytecode(code))
     }
 
     fn storage_ref(&self, address: Address, slot: U256) -> Result<U256, StateError> {
         let account = self.accounts.get(&address);
-        let known = account.and_then(|account| {
-            let slot = account.storage.get(&slot).map(|slot| slot.now);
-            slot.or((account.cleared || account.before.is_none()).then_some(U256::ZERO))
+        let cached_value = account.and_then(|account| {
+            let value = account.storage.get(&slot).map(|slot| slot.current);
+            let has_no_base_storage = account.is_storage_cleared || account.before.is_none();
+            value.or(has_no_base_storage.then_some(U256::ZERO))
         });
-        match known {
+
+        match cached_value {
             Some(value) => Ok(value),
             None => self.base.storage(&account_key(&address), &slot_key(&slot)),
         }
@@ -454,26 +490,29 @@ impl DatabaseCommit for BlockState<'_> {
             let Some(cached) = self.accounts.get_mut(&address) else {
                 continue; // revm reads an account before it touches it
             };
-            let gone = account.is_selfdestructed();
-            // An account that is created or destroyed had no storage before its transaction (see
-            // above).
-            cached.cleared |= gone || account.is_created();
-            if gone || account.info.is_empty() {
+
+            // An account that is created or destroyed had no storage before its transaction; see
+            // `BlockState`.
+            let is_destroyed = account.is_selfdestructed();
+            cached.is_storage_cleared |= is_destroyed || account.is_created();
+            if is_destroyed || account.info.is_empty() {
                 cached.info = None; // EIP-161: an empty account that was touched is removed
                 continue;
             }
+
             for (slot, value) in account.storage {
                 if value.is_changed() {
-                    let now = value.present_value();
+                    let current = value.present_value();
                     let before = U256::ZERO;
-                    let written = |slot: &mut Slot| slot.now = now;
                     cached
                         .storage
                         .entry(slot)
-                        .and_modify(written)
-                        .or_insert(Slot { before, now });
+                        .and_modify(|slot| slot.current = current)
+                        .or_insert(Slot { before, current });
                 }
             }
+
+            // Keep new code, which the base may lack.
             let mut info = account.info;
             let hash_before = cached.info.as_ref().map(|info| info.code_hash);
             if let Some(code) = info.take_bytecode()

@@ -5,7 +5,8 @@
 //! and expensive work consist of are wrapped, and precompiled contracts, which cannot be stopped
 //! once they run, are started only if their price implies no more time than is left.
 //!
-//! The same instructions stop a transaction that has loaded more than [`MAX_LOADED_CODE_BYTES`] of code.
+//! The same instructions stop a transaction that has loaded more than [`MAX_LOADED_CODE_BYTES`] of
+//! code.
 //!
 //! The crate has no clock. The caller provides the time that is left ([`TimeLimit`]). An
 //! interrupted execution has no effects, and is neither valid nor invalid.
@@ -33,35 +34,41 @@ use revm::{
 
 use super::{database::BlockState, precompile_costs};
 
-/// Most time that is reserved for one key in the roots of a block: about what a key costs when its bucket has to be read from
-/// the store.
+/// The most time that is reserved for one state key when a block's roots are computed. A key costs
+/// about this much when its bucket has to be read from the store.
 pub const MAX_ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
 
-/// Most code that a transaction may load while its execution is optional: a thousand contracts of the largest size. A load
-/// costs 2,600 gas whatever the size, and the EVM holds the code until the transaction ends, so gas alone would allow 400 MiB.
-/// The limit applies only once a contract above 24 KiB is among them.
+/// The most code that a transaction may load while its execution is optional (see
+/// [`TimeLimit::is_optional`]): a thousand contracts of the largest size.
+///
+/// A load costs 2,600 gas whatever the size, and the EVM holds the code until the transaction ends,
+/// so gas alone would allow 400 MiB. The limit applies only once the transaction has loaded a
+/// contract above 24 KiB.
 pub const MAX_LOADED_CODE_BYTES: usize = 64 << 20;
 
-/// CPU time beyond which a transaction may be dropped: twice what the gas cap buys of the slowest operation on the reference
-/// machine (docs/decisions/0010-limits-follow-from-each-other.md).
+/// The CPU time beyond which a transaction may be dropped: twice the time that the reference
+/// machine needs to spend the whole gas cap on the slowest operation
+/// (docs/decisions/0010-limits-follow-from-each-other.md).
 pub const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(3);
 
 /// The time that is left for an execution.
 pub trait TimeLimit {
-    /// Time left; zero when the execution is to stop now, `None` when there is no limit. Asked often,
-    /// so it must be cheap.
+    /// Returns the time left: zero when the execution must stop, `None` when there is no limit.
+    /// The EVM calls this often, so it must be cheap.
     fn left(&self) -> Option<Duration>;
 
-    /// Reserves time for so many more keys in the state root of a block that is built.
+    /// Reserves time for this many more keys in the state root of a block that is being built.
     fn reserve(&self, _keys: u32) {}
 
-    /// Returns whether the execution may be stopped for its memory, too. That of a block with a quorum behind it may not.
+    /// Returns whether the execution may also be stopped for loading too much code. This must be
+    /// `false` for a block that a quorum supports.
     fn is_optional(&self) -> bool {
         false
     }
 }
 
-/// No limit: what is final, locked or adopted is executed to its end, however long that takes.
+/// No limit. A block that is final, locked or adopted by a recovery is executed to its end, however
+/// long that takes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unlimited;
 
@@ -71,19 +78,19 @@ impl TimeLimit for Unlimited {
     }
 }
 
-/// Work between two checks of the limit, in jumps: some microseconds.
-const LOOK_INTERVAL: u32 = 64;
+/// The work between two checks of the limit, counted in jumps. It takes a few microseconds.
+const JUMPS_PER_CHECK: u32 = 64;
 /// Weight of a state access, a hash or a copy, in jumps: each can take microseconds.
-const HEAVY_WEIGHT: u32 = 8;
+const EXPENSIVE_OPCODE_WEIGHT: u32 = 8;
 
 /// The limit of one execution, with the work since the last check.
 pub(super) struct Meter<'a> {
     limit: &'a dyn TimeLimit,
     /// Jumps until the next check.
-    countdown: u32,
+    jumps_until_check: u32,
     /// Whether the execution was stopped.
-    pub(super) interrupted: bool,
-    /// The opcode that was executed last although the rules do not define it.
+    pub(super) is_interrupted: bool,
+    /// The last undefined opcode that the EVM hit, for the error message.
     pub(super) undefined_opcode: Option<u8>,
 }
 
@@ -91,19 +98,19 @@ impl<'a> Meter<'a> {
     pub(super) fn new(limit: &'a dyn TimeLimit) -> Self {
         Self {
             limit,
-            countdown: LOOK_INTERVAL,
-            interrupted: false,
+            jumps_until_check: JUMPS_PER_CHECK,
+            is_interrupted: false,
             undefined_opcode: None,
         }
     }
 
     /// Returns whether the time is over.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_out_of_time(&self) -> bool {
         self.limit.left() == Some(Duration::ZERO)
     }
 
-    /// Returns whether so much time is left.
-    pub(super) fn has(&self, time: Duration) -> bool {
+    /// Returns whether at least `time` is left.
+    pub(super) fn has_time_for(&self, time: Duration) -> bool {
         self.limit.left().is_none_or(|left| left >= time)
     }
 
@@ -113,21 +120,21 @@ impl<'a> Meter<'a> {
 
     /// Resets the meter for another transaction.
     pub(super) fn restart(&mut self) {
-        self.countdown = LOOK_INTERVAL;
-        self.interrupted = false;
+        self.jumps_until_check = JUMPS_PER_CHECK;
+        self.is_interrupted = false;
     }
 
     /// Counts work; returns `true` when the execution must stop.
     fn spend(&mut self, weight: u32) -> bool {
-        match self.countdown.checked_sub(weight) {
+        match self.jumps_until_check.checked_sub(weight) {
             Some(left) if left > 0 => {
-                self.countdown = left;
+                self.jumps_until_check = left;
                 false
             }
             _ => {
-                self.countdown = LOOK_INTERVAL;
-                self.interrupted |= self.is_over();
-                self.interrupted
+                self.jumps_until_check = JUMPS_PER_CHECK;
+                self.is_interrupted |= self.is_out_of_time();
+                self.is_interrupted
             }
         }
     }
@@ -145,19 +152,20 @@ pub(super) type Evm<'a, I = ()> = RevmEvm<
     EthFrame<EthInterpreter>,
 >;
 
-/// An EVM that stops when the limit of its context says so.
+/// Creates an EVM that stops when the limit in its context has no time left.
 pub(super) fn limited_evm(context: EvmContext<'_>) -> Evm<'_> {
     let spec = context.cfg.spec;
     let mut instructions = EthInstructions::new_mainnet_with_spec(spec);
-    note_undefined(&mut instructions);
+    record_undefined_opcodes(&mut instructions);
+
     // Without a limit there is nothing to check.
     if context.chain.limit.left().is_some() {
-        wrap(&mut instructions);
+        add_limit_checks(&mut instructions);
     }
     RevmEvm::new(context, instructions, LimitedPrecompiles::new(spec))
 }
 
-/// Opcodes that later rules define, with the first ones that do.
+/// Opcodes that later forks define, each with the fork that introduces it.
 const LATER_OPCODES: [(u8, SpecId); 5] = [
     (opcode::CLZ, SpecId::OSAKA),
     (opcode::SLOTNUM, SpecId::AMSTERDAM),
@@ -166,16 +174,21 @@ const LATER_OPCODES: [(u8, SpecId); 5] = [
     (opcode::EXCHANGE, SpecId::AMSTERDAM),
 ];
 
-/// revm does not say which opcode it did not find, and geth's error names it.
-fn note_undefined<'a>(instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>) {
+/// Replaces each undefined instruction with one that records its opcode. geth's error message names
+/// the opcode, but revm does not report it.
+fn record_undefined_opcodes<'a>(
+    instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>,
+) {
     let spec = instructions.spec;
     let table = instructions.instruction_table_mut();
-    let is_later = |op| {
-        let mut later = LATER_OPCODES.iter();
-        later.any(|(later, first)| *later == op && !spec.is_enabled_in(*first))
+    let is_of_later_fork = |op| {
+        LATER_OPCODES
+            .iter()
+            .any(|(later_op, fork)| *later_op == op && !spec.is_enabled_in(*fork))
     };
+
     for (op, instruction) in (0..=u8::MAX).zip(table) {
-        if opcode::OpCode::new(op).is_none() || is_later(op) {
+        if opcode::OpCode::new(op).is_none() || is_of_later_fork(op) {
             *instruction = Instruction::new(undefined);
         }
     }
@@ -186,12 +199,13 @@ fn undefined<'a>(
 ) -> InstructionExecResult {
     // The program counter is past the opcode already.
     let bytecode = &context.interpreter.bytecode;
-    let at = bytecode.pc().saturating_sub(1);
-    context.host.chain.undefined_opcode = bytecode.bytecode_slice().get(at).copied();
+    let opcode_offset = bytecode.pc().saturating_sub(1);
+    context.host.chain.undefined_opcode = bytecode.bytecode_slice().get(opcode_offset).copied();
     Err(InstructionResult::OpcodeNotFound)
 }
 
-fn wrap<'a>(instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>) {
+/// Wraps the jumps and the expensive instructions, so that they check the limit before they run.
+fn add_limit_checks<'a>(instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>) {
     let table = instructions.instruction_table_mut();
     macro_rules! wrap {
         ($weight:expr => $($op:ident)*) => {
@@ -199,16 +213,17 @@ fn wrap<'a>(instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>) 
                 Instruction::new(limited::<{ opcode::$op }, { $weight }>);)*
         };
     }
-    // Every loop contains a jump, and no code without one is long enough to take long, except for
-    // single expensive instructions.
+
+    // Every loop contains a jump. Code without jumps is too short to take long, except for single
+    // expensive instructions.
     wrap!(1 => JUMP JUMPI);
-    wrap!(HEAVY_WEIGHT =>
+    wrap!(EXPENSIVE_OPCODE_WEIGHT =>
         KECCAK256 EXP BALANCE EXTCODESIZE EXTCODEHASH EXTCODECOPY CALLDATACOPY CODECOPY
         RETURNDATACOPY MCOPY SLOAD SSTORE LOG0 LOG1 LOG2 LOG3 LOG4 SELFDESTRUCT);
-    wrap!(LOOK_INTERVAL => CALL CALLCODE DELEGATECALL STATICCALL CREATE CREATE2);
+    wrap!(JUMPS_PER_CHECK => CALL CALLCODE DELEGATECALL STATICCALL CREATE CREATE2);
 }
 
-/// An instruction that checks the limit first.
+/// Checks the limits on time and loaded code, and then executes the instruction `OP`.
 fn limited<'a, const OP: u8, const WEIGHT: u32>(
     context: InstructionContext<'_, EvmContext<'a>, EthInterpreter>,
 ) -> InstructionExecResult {
@@ -224,15 +239,17 @@ fn limited<'a, const OP: u8, const WEIGHT: u32>(
         )
     };
     let database = &context.host.journaled_state.database;
-    let is_too_large = loads_code
-        && database.has_loaded_more(MAX_LOADED_CODE_BYTES)
+    let has_too_much_code = loads_code
+        && database.exceeds_code_limit(MAX_LOADED_CODE_BYTES)
         && context.host.chain.limit.is_optional();
-    if is_too_large || context.host.chain.spend(WEIGHT) {
-        context.host.chain.interrupted = true;
-        // Without an error in the context revm takes the result for a failing database.
+
+    if has_too_much_code || context.host.chain.spend(WEIGHT) {
+        context.host.chain.is_interrupted = true;
+        // Without an error in the context, revm would mistake this result for a database failure.
         context.host.error = Err(ContextError::Custom(String::new()));
         return Err(InstructionResult::FatalExternalError);
     }
+
     const { instruction_table::<EthInterpreter, EvmContext<'a>>()[OP as usize] }.execute(context)
 }
 
@@ -240,7 +257,8 @@ fn limited<'a, const OP: u8, const WEIGHT: u32>(
 /// started.
 pub(super) struct LimitedPrecompiles {
     ethereum: EthPrecompiles,
-    /// The precompile that answers at an address, where a state override changed that; `None` where none does any more.
+    /// The addresses that state overrides have changed. Each maps to the original address of the
+    /// precompile that was moved there, or to `None` if its precompile was removed.
     moved: BTreeMap<Address, Option<Address>>,
 }
 
@@ -252,8 +270,8 @@ impl LimitedPrecompiles {
         }
     }
 
-    /// The original address of the precompile that answers at this one.
-    pub(super) fn at(&self, address: &Address) -> Option<Address> {
+    /// Returns the original address of the precompile that a call to `address` runs, if any.
+    pub(super) fn original_address(&self, address: &Address) -> Option<Address> {
         let unchanged = self.ethereum.contains(address).then_some(*address);
         self.moved.get(address).copied().unwrap_or(unchanged)
     }
@@ -263,9 +281,9 @@ impl LimitedPrecompiles {
         matches!(self.moved.get(address), Some(Some(_)))
     }
 
-    /// Takes the precompile at an address away, and puts it at another one if there is one.
-    pub(super) fn take(&mut self, address: &Address, destination: Option<Address>) {
-        if let Some(original) = self.at(address) {
+    /// Removes the precompile at `address`, if any, and puts it at `destination` if that is given.
+    pub(super) fn remove_or_move(&mut self, address: &Address, destination: Option<Address>) {
+        if let Some(original) = self.original_address(address) {
             self.moved.insert(*address, None);
             self.moved
                 .extend(destination.map(|to| (to, Some(original))));
@@ -280,26 +298,31 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
         PrecompileProvider::<EvmContext<'a>>::set_spec(&mut self.ethereum, spec)
     }
 
-    /// Interrupts the execution instead if the price of the call implies more time than is left.
+    /// Runs a precompile, or interrupts the execution if its price implies more time than is left.
     fn run(
         &mut self,
         context: &mut EvmContext<'a>,
         inputs: &CallInputs,
     ) -> Result<Option<InterpreterResult>, String> {
-        let address = self.at(&inputs.bytecode_address);
-        let precompile = address.and_then(|at| Some((at, self.ethereum.precompiles.get(&at)?)));
-        let Some((address, precompile)) = precompile else {
+        let Some(address) = self.original_address(&inputs.bytecode_address) else {
             return Ok(None);
         };
-        if let Some(left) = context.chain.limit.left() {
+        let Some(precompile) = self.ethereum.precompiles.get(&address) else {
+            return Ok(None);
+        };
+
+        if let Some(time_left) = context.chain.limit.left() {
             let spec = context.cfg.spec;
             let price = precompile_costs::price(&address, spec, &inputs.input.as_bytes(context));
-            // A call that cannot pay fails before any work.
-            if price <= inputs.gas_limit && precompile_costs::time(&address, spec, price) > left {
-                context.chain.interrupted = true;
+
+            // A call with too little gas fails before it does any work, so it may always start.
+            let can_pay = price <= inputs.gas_limit;
+            if can_pay && precompile_costs::time(&address, spec, price) > time_left {
+                context.chain.is_interrupted = true;
                 return Err(String::new());
             }
         }
+
         let output = precompile
             .execute(
                 &inputs.input.as_bytes(context),
@@ -307,6 +330,8 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
                 inputs.reservoir,
             )
             .map_err(|error| error.to_string())?;
+
+        // If the transaction called the precompile directly, keep the reason for its failure.
         if let Some(reason) = output.halt_reason()
             && !reason.is_oog()
             && context.journal().depth() == 1

@@ -1,4 +1,4 @@
-//! The EVM at the rules of a block: its environment, transactions, and errors with geth's messages.
+//! Sets up the EVM for a block and its transactions, and translates its errors to geth's messages.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -38,7 +38,7 @@ const _: () = assert!(TRANSACTION_GAS_CAP == TX_GAS_LIMIT_CAP);
 /// geth's message for a failure that more gas may avoid.
 pub(super) const OUT_OF_GAS: &str = "out of gas";
 
-/// An EVM for the block with this header, which stops when `limit` says so.
+/// Creates an EVM for one block. The EVM stops when `limit` has no time left.
 pub(super) fn evm<'a>(
     cfg: CfgEnv,
     block: BlockEnv,
@@ -55,7 +55,7 @@ pub(super) fn evm<'a>(
     )
 }
 
-/// The configuration of a block with these rules.
+/// Returns revm's configuration for a block with these rules.
 pub(super) fn cfg(spec: &ChainSpec, rules: &BlockRules) -> CfgEnv {
     let mut cfg = CfgEnv::new_with_spec(spec_id(rules.fork)).with_chain_id(spec.chain_id());
     // revm allows init code of twice this length.
@@ -69,7 +69,7 @@ pub(super) fn begin_transaction<I>(evm: &mut Evm<'_, I>) {
     evm.ctx.journaled_state.database.begin_transaction();
 }
 
-/// The precompiled contracts of these rules: their names (EIP-7910) and addresses, by name.
+/// Returns the addresses of the precompiled contracts under these rules, by name (EIP-7910).
 pub fn precompiles(rules: Rules) -> BTreeMap<String, Address> {
     let all = Precompiles::new(PrecompileSpecId::from_spec_id(spec_id(rules)));
     let named = |address: &Address| Some((all.get(address)?.id().name().to_owned(), *address));
@@ -137,18 +137,22 @@ pub(crate) fn intrinsic_gas(tx: &Transaction, rules: Rules) -> (u64, u64) {
     (gas.initial_total_gas(), gas.floor_gas())
 }
 
-/// Checks the sender's role on a chain with permissions, and denies the calls of its next transaction to create contracts if
-/// it may not deploy. `creates`: the transaction itself creates one. Returns the role.
+/// Checks and returns the sender's role on a chain with permissions. If the sender may not deploy,
+/// also prevents the contracts that its next transaction calls from creating contracts.
+///
+/// `is_creation` says whether the transaction itself creates a contract.
 pub(super) fn permit<I>(
     evm: &mut Evm<'_, I>,
     sender: Address,
-    creates: bool,
+    is_creation: bool,
 ) -> Result<Role, EvmRejection> {
     let database = &mut evm.ctx.journaled_state.database;
     let role = Role::read(sender, |slot| database.storage(PERMISSIONS_ADDRESS, slot))?;
-    role.check(sender, creates)
+    role.check(sender, is_creation)
         .map_err(EvmRejection::Transaction)?;
-    // EIP-3860 makes CREATE and CREATE2 fail above this length.
+
+    // CREATE and CREATE2 fail if their init code exceeds this limit (EIP-3860), so a limit of zero
+    // prevents deployments.
     evm.ctx.cfg.limit_contract_initcode_size = (role < Role::Deployer).then_some(0);
     Ok(role)
 }
@@ -159,38 +163,41 @@ pub(super) enum EvmRejection {
     Transaction(TransactionError),
     /// The store failed.
     State(StateError),
-    /// The time was over.
+    /// The time limit was reached.
     Interrupted,
 }
 
-/// Why the transaction in `context` was not executed.
+/// Returns why the transaction in `context` was not executed.
 pub(super) fn refusal(
     error: EVMError<StateError, InvalidTransaction>,
     context: &EvmContext<'_>,
     base_fee: u64,
 ) -> EvmRejection {
-    if context.chain.interrupted {
+    if context.chain.is_interrupted {
         return EvmRejection::Interrupted;
     }
+
     match error {
         EVMError::Database(error) => EvmRejection::State(error),
         EVMError::Transaction(error) => {
-            EvmRejection::Transaction(in_geths_words(error, context, base_fee))
+            EvmRejection::Transaction(to_geth_error(error, context, base_fee))
         }
-        // Nothing in the environment or in the store can cause these: it is the transaction.
+        // Neither the environment nor the store can cause other errors, so blame the transaction.
         other => EvmRejection::Transaction(TransactionError::Other {
             detail: other.to_string(),
         }),
     }
 }
 
-fn in_geths_words(
+fn to_geth_error(
     error: InvalidTransaction,
     context: &EvmContext<'_>,
     base_fee: u64,
 ) -> TransactionError {
     use InvalidTransaction as Revm;
-    let (tx, sender) = (&context.tx, context.tx.caller);
+
+    let tx = &context.tx;
+    let sender = tx.caller;
     match error {
         Revm::PriorityFeeGreaterThanMaxFee => TransactionError::TipAboveFeeCap {
             sender,

@@ -2,8 +2,8 @@
 //!
 //! [`build_block`] fills a block from a source of transactions, [`execute_block`] checks one that
 //! another validator built; both give the same [`ExecutedBlock`] for the same block. [`call`] and
-//! [`estimate_gas`] run a client's call on a state without changing it, [`simulate`] whole blocks of them.
-//! [`Replay`] traces the transactions of a block that was executed.
+//! [`estimate_gas`] run a client's call on a state without changing it, and [`simulate`] runs
+//! whole blocks of such calls. [`Replay`] traces the transactions of a block that was executed.
 
 mod account_rules;
 mod blocks;
@@ -66,46 +66,47 @@ pub struct BlockAttributes {
 
 /// A source of transactions for a block, best first.
 pub trait TxSource {
-    /// The next transaction to try, or `None` when there is none left.
+    /// Returns the next transaction to try, or `None` when there is none left.
     fn next(&mut self) -> Option<Tx>;
 
-    /// The transaction just handed out does not fit or is invalid: give none of its sender any
-    /// more for this block.
+    /// Reports that the last yielded transaction does not fit or is invalid. The source must yield
+    /// no more transactions of its sender for this block.
     fn skip_sender(&mut self, tx: &Tx, why: &SkipReason);
 
-    /// The execution of the transaction just handed out did not end in its time: it is not in the block.
+    /// Reports that the last yielded transaction ran out of time, and is not in the block.
     fn interrupted(&mut self, tx: &Tx);
 
-    /// The transaction just handed out can be in no block of the chain any more, or the account
-    /// rules refuse it: give none of its sender for this block, and do not keep it.
+    /// Reports that no block of the chain can hold the last yielded transaction, or that the
+    /// account rules refuse it. The source must drop the transaction, and skip its sender for this
+    /// block.
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
     }
 
-    /// The transaction just handed out is now the last one of `draft`, the block so far.
+    /// Reports that the last yielded transaction was appended to `draft`, the block so far.
     fn included(&mut self, _draft: &Block) {}
 
-    /// The block takes no more transactions, and its roots are computed next. A [`PartialBlock`]
-    /// turns `draft` into the same block.
+    /// Reports that the block takes no more transactions, and that its roots are computed next. A
+    /// [`PartialBlock`] turns `draft` into the same block.
     fn closed(&mut self, _draft: &Block) {}
 }
 
 /// Why no more transactions of a sender are tried for a block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SkipReason {
-    /// The next one would make the block too long.
+    /// The sender's next transaction would make the block too long.
     #[error("the block is full: bytes")]
     Bytes,
-    /// The next one asks for more gas than is left.
+    /// The sender's next transaction asks for more gas than is left.
     #[error("the block is full: gas")]
     Gas,
-    /// The logs of the next one do not fit.
+    /// The logs of the sender's next transaction do not fit.
     #[error("the block is full: logs")]
     Logs,
     /// The time for heavy transactions is used up.
     #[error("the block is full: time for heavy transactions")]
     Time,
-    /// The next one is not valid at its place.
+    /// The sender's next transaction is not valid at this position in the block.
     #[error(transparent)]
     Invalid(TransactionError),
 }
@@ -123,23 +124,27 @@ pub struct ExecutedBlock {
     pub receipts: Vec<Receipt>,
     /// Changes of the state.
     pub diff: StateDiff,
-    /// The difference that takes `diff` back: see [`StateDiff::inverse`].
+    /// The changes that undo `diff`: see [`StateDiff::inverse`].
     pub reverse: StateDiff,
 }
 
 impl ExecutedBlock {
-    /// Returns whether the block fits into the block log with any proof. Only a chain of release 0.1 has valid blocks that may not.
+    /// Returns whether the block fits into the block log with any proof. Only on a chain of release
+    /// 0.1 can a valid block be too large.
     pub fn is_storable(&self, spec: &ChainSpec) -> bool {
-        let sizes = self
+        let receipt_sizes = self
             .receipts
             .iter()
             .map(|receipt| stored_bytes(&receipt.logs));
-        let room = spec.block_limits().max_receipt_bytes();
-        room.is_none_or(|room| sizes.sum::<u64>() <= room)
+        spec.block_limits()
+            .max_receipt_bytes()
+            .is_none_or(|max_bytes| receipt_sizes.sum::<u64>() <= max_bytes)
     }
 
-    /// Returns the block with the name of the validator that its builder wants to build the next one. No transaction
-    /// can read the name, so nothing is executed again. Only chains whose genesis has `minTermBlocks` take such a block.
+    /// Returns the block with `successor` nominated as the builder of the next block.
+    ///
+    /// The nomination goes into the header's nonce, which no transaction can read, so nothing is
+    /// executed again. Only chains whose genesis has `minTermBlocks` accept such a block.
     #[must_use]
     pub fn naming(self, successor: &PublicKey) -> Self {
         let Block {
@@ -149,6 +154,7 @@ impl ExecutedBlock {
             ..
         } = self.block;
         header.nonce = B64::from(successor.prefix().0);
+
         let block = Block::new(header, transactions, requests);
         Self {
             hash: block.hash(),
@@ -175,7 +181,7 @@ pub enum InvalidBlock {
     /// The encoding is too long.
     #[error("{size} bytes long, {limit} allowed")]
     TooLong {
-        /// Its size without the record that it carries, bytes.
+        /// The block's size in bytes, without the record that it carries.
         size: usize,
         /// The limit, bytes.
         limit: usize,
@@ -183,9 +189,9 @@ pub enum InvalidBlock {
     /// The logs of its transactions are too long.
     #[error("{size} bytes of logs up to transaction {index}, {limit} allowed")]
     LogsTooLong {
-        /// Place of the transaction that is one too many.
+        /// The index of the first transaction whose logs do not fit.
         index: usize,
-        /// Bytes of logs up to and with it.
+        /// Bytes of logs up to and including that transaction.
         size: u64,
         /// The limit, bytes.
         limit: u64,
@@ -193,10 +199,10 @@ pub enum InvalidBlock {
     /// One of its requests is not valid.
     #[error("request: {0}")]
     Request(#[from] RequestFault),
-    /// One of its transactions is not valid at its place.
+    /// A transaction is not valid at its position in the block.
     #[error("transaction {index} ({hash}): {why}")]
     Transaction {
-        /// Its place in the block.
+        /// The transaction's index in the block.
         index: usize,
         /// Its hash.
         hash: B256,
@@ -229,15 +235,15 @@ pub struct CallRequest {
     pub from: Address,
     /// Callee; without one, `input` creates a contract.
     pub to: Option<Address>,
-    /// Gas limit; by default, and at most, the cap.
+    /// Gas limit. The node's gas cap is both the default and the maximum.
     pub gas: Option<u64>,
-    /// Price of types 0 and 1, wei per gas.
+    /// Gas price of a legacy or EIP-2930 transaction, wei per gas.
     pub gas_price: Option<u128>,
     /// Fee cap, wei per gas.
     pub max_fee_per_gas: Option<u128>,
     /// Tip, wei per gas.
     pub max_priority_fee_per_gas: Option<u128>,
-    /// Wei.
+    /// The value to transfer, in wei.
     pub value: U256,
     /// Call data, or creation code.
     pub input: Bytes,
@@ -258,11 +264,11 @@ pub struct StateOverride {
     pub nonce: Option<u64>,
     /// Code.
     pub code: Option<Bytes>,
-    /// The whole storage: slots that are not in it are zero. Not together with `state_diff`.
+    /// Replaces the whole storage: unlisted slots are zero. Cannot be combined with `state_diff`.
     pub state: Option<BTreeMap<B256, B256>>,
-    /// Some slots.
+    /// Replaces only the listed slots.
     pub state_diff: Option<BTreeMap<B256, B256>>,
-    /// Where the precompile of this address answers instead.
+    /// The address to which the precompile at this account's address is moved.
     pub move_precompile_to: Option<Address>,
 }
 
@@ -300,7 +306,7 @@ pub enum CallOutcome {
 /// Why a call could not be executed. The messages are geth's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// As a transaction it would not be valid.
+    /// The call would not be valid as a transaction.
     #[error("err: {why} (supplied gas {gas})")]
     Transaction {
         /// Cause.
@@ -308,7 +314,7 @@ pub enum CallError {
         /// Gas limit that it was tried with.
         gas: u64,
     },
-    /// As a transaction it would not be valid, whatever its gas limit.
+    /// The call would not be valid as a transaction, whatever its gas limit.
     #[error("failed with {gas} gas: {why}")]
     Estimate {
         /// Cause.
@@ -328,7 +334,7 @@ pub enum CallError {
     /// An override replaces the storage of an account and changes it too.
     #[error("account {0} has both 'state' and 'stateDiff'")]
     TwoStates(Address),
-    /// An override moves a precompile that there is not.
+    /// An override moves a precompile that does not exist.
     #[error("account {0} is not a precompile")]
     NoPrecompile(Address),
     /// A precompile is moved to an account that has an override.
@@ -344,7 +350,7 @@ pub enum CallError {
     LargeStorage {
         /// The account.
         account: Address,
-        /// Its slots.
+        /// The number of its storage slots.
         slots: u64,
         /// The limit.
         limit: u64,

@@ -1,6 +1,6 @@
-//! What a call of a precompile costs, known before it runs. revm tells the price only afterwards.
+//! Predicts the gas and time of a precompile call. revm reports the price only after the call.
 //!
-//! These figures decide when a call is started, never its result.
+//! These figures decide whether a call is started, and never affect its result.
 
 use std::time::Duration;
 
@@ -18,12 +18,13 @@ const MODEXP: Address = u64_to_address(5);
 const BN254_PAIRING: Address = u64_to_address(8);
 const BLAKE2F: Address = u64_to_address(9);
 
-/// Gas that MODEXP burns in a microsecond at its worst input, before EIP-7883 (11.8 Mgas/s measured).
-const PRAGUE_MODEXP_RATE: u64 = 10;
-/// The same for all other long calls (30 Mgas/s measured, BLS12-381).
-const RATE: u64 = 25;
+/// The rate of MODEXP on its worst input, before EIP-7883 (11.8 Mgas/s measured).
+const PRAGUE_MODEXP_GAS_PER_MICROSECOND: u64 = 10;
+/// The worst rate of all other long-running precompiles (30 Mgas/s measured, for BLS12-381).
+const GAS_PER_MICROSECOND: u64 = 25;
 
-/// Returns the gas that a call costs; zero for a precompile that takes a few milliseconds at most, and for most malformed input.
+/// Returns the gas that a call costs. Returns zero for a precompile that takes a few milliseconds
+/// at most, and for most malformed input.
 pub(super) fn price(precompile: &Address, spec: SpecId, input: &[u8]) -> u64 {
     let length = input.len();
     match *precompile {
@@ -57,12 +58,14 @@ pub(super) fn price(precompile: &Address, spec: SpecId, input: &[u8]) -> u64 {
 }
 
 fn modexp_price(spec: SpecId, input: &[u8]) -> u64 {
-    let formula = match spec.is_enabled_in(SpecId::OSAKA) {
-        true => modexp::osaka_gas_calc,
-        false => modexp::berlin_gas_calc,
+    let formula = if spec.is_enabled_in(SpecId::OSAKA) {
+        modexp::osaka_gas_calc
+    } else {
+        modexp::berlin_gas_calc
     };
+
+    // With a gas limit of zero, revm parses the input, asks the closure for the price, and stops.
     let mut price = 0;
-    // Without gas, revm parses the input, asks for the price, and stops.
     let _ = modexp::run_inner::<_, false>(input, 0, 0, |base, exponent, modulus, head| {
         price = formula(base, exponent, modulus, head);
         u64::MAX
@@ -73,14 +76,12 @@ fn modexp_price(spec: SpecId, input: &[u8]) -> u64 {
 /// Returns how long the slowest call of this price takes on the reference machine.
 pub(super) fn time(precompile: &Address, spec: SpecId, price: u64) -> Duration {
     let is_underpriced = *precompile == MODEXP && !spec.is_enabled_in(SpecId::OSAKA);
-    Duration::from_micros(
-        price
-            / if is_underpriced {
-                PRAGUE_MODEXP_RATE
-            } else {
-                RATE
-            },
-    )
+    let gas_per_microsecond = if is_underpriced {
+        PRAGUE_MODEXP_GAS_PER_MICROSECOND
+    } else {
+        GAS_PER_MICROSECOND
+    };
+    Duration::from_micros(price / gas_per_microsecond)
 }
 
 #[cfg(test)]

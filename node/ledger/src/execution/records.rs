@@ -1,4 +1,4 @@
-//! EIP-7685 requests: the epoch record that a block may carry, or must.
+//! Checks and selects a block's EIP-7685 requests: the epoch record that it may or must carry.
 
 use alloy_consensus::Header;
 use alloy_primitives::Bytes;
@@ -31,9 +31,9 @@ pub struct Governance<'a> {
 pub struct DueRecord<'a> {
     /// The record.
     pub signed_record: &'a SignedRecord,
-    /// The set that it succeeds.
+    /// The validator set that the record replaces.
     pub preceding_validator_set: &'a ValidatorSet,
-    /// The set before that one, if the record adopts the block between the two.
+    /// The set before the preceding set, if the record adopts the block between those two sets.
     pub validators_of_adopted_block: Option<&'a ValidatorSet>,
 }
 
@@ -88,8 +88,10 @@ fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault
     if request.len() > MAX_RECORD_BYTES {
         return Err(RequestFault::Size(request.len()));
     }
-    // The shorter encoding of release 6eadb4c is valid only on a chain that it could run, which has no log limit. On any other,
-    // release c010081 would reject the block.
+
+    // Release 6eadb4c encoded records in a shorter form. That form is valid only on a chain that
+    // this old release could run, which is a chain without a log limit. On any other chain, release
+    // c010081 would reject the block.
     let is_allowed =
         |signed: &SignedRecord| spec.max_log_bytes.is_none() || request.len() == 1 + signed.size();
     decode_record(request)
@@ -97,6 +99,7 @@ fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault
         .ok_or(RequestFault::NoRecord)
 }
 
+/// Checks that the chain's authority has signed a record that is due.
 fn check_authority(
     spec: &ChainSpec,
     due: &DueRecord<'_>,
@@ -105,22 +108,23 @@ fn check_authority(
     if spec.authorities.first_authority_key.is_none() {
         return Err(RequestFault::FixedMembership);
     }
-    let mut sets = [due.preceding_validator_set]
+
+    let signer = [due.preceding_validator_set]
         .into_iter()
-        .chain(due.validators_of_adopted_block);
-    let signer = sets.find_map(|set| {
-        spec.authorities
-            .signer(&spec.chain, set.ownership(), signed)
-    });
+        .chain(due.validators_of_adopted_block)
+        .find_map(|set| {
+            spec.authorities
+                .signer(&spec.chain, set.ownership(), signed)
+        });
     signer.map(drop).ok_or(RequestFault::Signature)
 }
 
-/// Checks that a request is a record which the block with `header` may carry, when `validators` vote
-/// on that block: a planned record that succeeds their epoch, has not expired, names validators
-/// that make sense, and is signed by the authority.
+/// Checks that a request is a planned record that the block with `header` may carry. The record
+/// must succeed the epoch of `validators`, who vote on the block. It must also be unexpired, name a
+/// valid set of validators, and be signed by the authority.
 ///
 /// # Errors
-/// When it is not, with the reason.
+/// When the request is not such a record.
 fn check_request(
     spec: &ChainSpec,
     validators: &ValidatorSet,
@@ -128,10 +132,9 @@ fn check_request(
     request: &[u8],
 ) -> Result<SignedRecord, RequestFault> {
     let signed = decode(spec, request)?;
-    let (chain, authorities) = (&spec.chain, &spec.authorities);
     check_planned(
-        chain,
-        authorities,
+        &spec.chain,
+        &spec.authorities,
         validators,
         Height(header.number),
         &signed,
@@ -140,9 +143,9 @@ fn check_request(
     Ok(signed)
 }
 
-/// Checks that a request carries the record that is due. Its acknowledgements and approvals may be others than
-/// those that this node knows, but must be enough.
-fn check_due(
+/// Checks that a request carries the record that is due. Its acknowledgements and approvals may
+/// differ from those that this node knows, but must be sufficient.
+fn check_due_record(
     spec: &ChainSpec,
     due: &DueRecord<'_>,
     request: Option<&Bytes>,
@@ -152,6 +155,7 @@ fn check_due(
     if signed.record != due.signed_record.record {
         return Err(RequestFault::Other(number));
     }
+
     check_authority(spec, due, &signed)?;
     match signed.record.kind {
         RecordKind::Restart => {
@@ -164,17 +168,21 @@ fn check_due(
     if let Some(governing) = due.validators_of_adopted_block {
         check_governing_acknowledgements(&spec.chain, &signed, governing)?;
     }
-    // Nodes serve the record from this block, so it must keep the owners' consent. If the adopted block began the succeeded epoch,
-    // that consent is of the epoch before, which is not at hand here.
+
+    // Nodes serve the record from this block, so the block's copy must keep the owners' consent to
+    // data loss. The exception is an adopted block that started the preceding epoch: the consent
+    // then comes from the epoch before that one, which is not available here.
     let epoch = due.preceding_validator_set.epoch();
-    let statements = signed
+    let has_owners = due.preceding_validator_set.ownership().is_some();
+    let locked_block_starts_epoch = signed
         .record
         .handover
         .iter()
-        .flat_map(|handover| &handover.seal_statements);
-    let mut locks = statements.filter_map(|signed| signed.statement.lock.as_ref());
-    if due.preceding_validator_set.ownership().is_some()
-        && locks.all(|lock| lock.locked_block_record_epoch != Some(epoch))
+        .flat_map(|handover| &handover.seal_statements)
+        .filter_map(|signed| signed.statement.lock.as_ref())
+        .any(|lock| lock.locked_block_record_epoch == Some(epoch));
+    if has_owners
+        && !locked_block_starts_epoch
         && !spec.authorities.has_data_loss_consent(
             &spec.chain,
             &signed,
@@ -196,8 +204,9 @@ pub(super) fn check_requests(
     if requests.len() > MAX_REQUESTS {
         return Err(RequestFault::Count(requests.len()));
     }
+
     if let Some(due) = &governance.record_due_in_block {
-        return check_due(spec, due, requests.first());
+        return check_due_record(spec, due, requests.first());
     }
     for request in requests {
         check_request(spec, governance.validators, header, request)?;
@@ -206,7 +215,7 @@ pub(super) fn check_requests(
 }
 
 /// Returns the requests for the block with `header`, chosen from those that its builder offers.
-pub(super) fn requests_of(
+pub(super) fn select_requests(
     spec: &ChainSpec,
     governance: Governance<'_>,
     header: &Header,
@@ -215,6 +224,7 @@ pub(super) fn requests_of(
     if let Some(due) = &governance.record_due_in_block {
         return vec![encode_record(due.signed_record)];
     }
+
     offered.retain(|request| check_request(spec, governance.validators, header, request).is_ok());
     offered.truncate(MAX_REQUESTS);
     offered

@@ -1,4 +1,5 @@
-//! The schedules of forks and parameters: what a block follows, and what its record writes.
+//! Reads the fork and the parameters that apply to a block, and computes the changes that the
+//! block's record makes to their schedules in the state.
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, Bytes, U256, keccak256};
@@ -22,7 +23,7 @@ use crate::{
     state::{FlatState, StateDiff, StateError, account_key, slot_key},
 };
 
-/// All that the execution of one block follows.
+/// The rules under which one block is executed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BlockRules {
     /// Ethereum's rules.
@@ -32,7 +33,7 @@ pub(super) struct BlockRules {
 }
 
 impl BlockRules {
-    /// Returns those of the block with this header; `state` is the one below it, or its own.
+    /// Returns the rules of the block with this header, given the state before or after the block.
     pub(super) fn of(
         spec: &ChainSpec,
         header: &Header,
@@ -47,7 +48,7 @@ pub(super) struct Schedules {
     forks: ForkSchedule,
     pub(super) params: ParamsSchedule,
     /// Whether a record may replace administrators.
-    is_replaceable: bool,
+    may_replace_administrators: bool,
 }
 
 impl Schedules {
@@ -55,7 +56,7 @@ impl Schedules {
         let params = params_schedule(spec, state)?;
         Ok(Self {
             forks: fork_schedule(state)?,
-            is_replaceable: params.newest().requires_account_roles
+            may_replace_administrators: params.newest().requires_account_roles
                 && administrators_are_replaceable(state)?,
             params,
         })
@@ -85,22 +86,25 @@ impl Schedules {
         let Some(signed) = requests.iter().find_map(|request| decode_record(request)) else {
             return Ok(Vec::new());
         };
+
         let height = Height(height);
         Ok(match &signed.record.kind {
             &RecordKind::Fork(change) => {
-                let above =
+                let new_schedule =
                     self.forks
                         .with_change(change, height, Fork::of_genesis(&spec.genesis))?;
-                vec![SystemWrite::schedule(vec![forks::to_slot(&above)])]
+                vec![SystemWrite::schedule(vec![forks::to_slot(&new_schedule)])]
             }
             RecordKind::Params(change) => {
-                let above = self.params.with_change(
+                let new_schedule = self.params.with_change(
                     change,
                     height,
                     &GenesisOnlyParams::from(&spec.genesis),
                 )?;
                 let values = change.request().map(|request| &request.new_values);
-                // Owners have approved any parameter record that is valid.
+
+                // Replacing administrators needs the approval of the owners or the offline keys. On
+                // a chain with owners, every valid parameter record has their approval.
                 let is_approved = values
                     .is_some_and(|values| values.administrator_changes.is_some())
                     && (signed.record.ownership.is_some() || has_offline_approval(spec, &signed));
@@ -108,15 +112,17 @@ impl Schedules {
                     if !is_approved {
                         return Err(ParamsFault::PermissionsOn.into());
                     }
-                    if !self.is_replaceable {
+                    if !self.may_replace_administrators {
                         return Err(ParamsFault::NotOptedIn.into());
                     }
                 }
-                let contract = values
+
+                let roles_write = values
                     .and_then(ParamsUpdate::administrator_changes)
                     .map(|roles| SystemWrite::roles(&roles, is_approved));
-                let schedule = SystemWrite::schedule(params::to_slots(&above).collect());
-                [schedule].into_iter().chain(contract).collect()
+                let schedule_write =
+                    SystemWrite::schedule(params::to_slots(&new_schedule).collect());
+                [schedule_write].into_iter().chain(roles_write).collect()
             }
             _ => Vec::new(),
         })
@@ -132,7 +138,7 @@ fn has_offline_approval(spec: &ChainSpec, signed: &SignedRecord) -> bool {
     ) == Some(true)
 }
 
-/// What a block writes, after its last transaction, to an account that nobody has the key of.
+/// A write that a block makes after its last transaction, to an account for which nobody has a key.
 pub(super) struct SystemWrite {
     address: Address,
     code: Option<Bytes>,
@@ -148,6 +154,7 @@ impl SystemWrite {
         }
     }
 
+    /// Returns the write that installs the permissions contract and changes its administrators.
     fn roles(roles: &AdministratorChanges, is_replaceable: bool) -> Self {
         let slot = |account: &AccountAddress, role: Role| {
             (U256::from_be_slice(&account.0), U256::from(role as u8))
@@ -160,24 +167,24 @@ impl SystemWrite {
             .revoke
             .iter()
             .map(|account| slot(account, Role::Nobody));
-        let mark = is_replaceable.then_some((REPLACEABLE_SLOT, U256::from(1)));
+        let replaceable_flag = is_replaceable.then_some((REPLACEABLE_SLOT, U256::from(1)));
         Self {
             address: PERMISSIONS_ADDRESS,
             code: Some(permissions_code()),
-            slots: granted.chain(revoked).chain(mark).collect(),
+            slots: granted.chain(revoked).chain(replaceable_flag).collect(),
         }
     }
 
     /// Returns the account, then each slot that gets a value.
     pub(super) fn keys(&self) -> impl Iterator<Item = (Address, Option<U256>)> {
-        let set = self.slots.iter().filter(|(_, value)| !value.is_zero());
+        let nonzero_slots = self.slots.iter().filter(|(_, value)| !value.is_zero());
         [None]
             .into_iter()
-            .chain(set.map(|(slot, _)| Some(*slot)))
+            .chain(nonzero_slots.map(|(slot, _)| Some(*slot)))
             .map(|slot| (self.address, slot))
     }
 
-    /// Adds this to what a block changes. `state` is the one before the block.
+    /// Adds this write to a block's `diff`. `state` is the state before the block.
     pub(super) fn apply(
         self,
         state: &dyn FlatState,
@@ -185,18 +192,21 @@ impl SystemWrite {
     ) -> Result<(), StateError> {
         let key = account_key(&self.address);
         let before = match diff.accounts.get(&key) {
-            // A transaction of this block changed it.
+            // A transaction of this block changed the account.
             Some(changed) => *changed,
             None => state.account(&key)?,
         };
+
+        // Set a nonce, because an account with neither code nor nonce has no storage (EIP-161).
         let mut account = before.unwrap_or_default();
-        // An account with neither code nor nonce has no storage (EIP-161).
         account.nonce = account.nonce.max(1);
         if let Some(code) = self.code {
             account.code_hash = keccak256(&code);
             diff.code.insert(account.code_hash, code);
         }
         diff.accounts.insert(key, Some(account));
+
+        // Leave unchanged slots out of the diff, but always overwrite an earlier change.
         for (slot, value) in self.slots {
             let slot = slot_key(&slot);
             let is_in_diff = diff

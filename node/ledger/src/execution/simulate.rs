@@ -1,7 +1,8 @@
 //! Blocks that are simulated on top of a state (`eth_simulateV1`).
 //!
-//! Each block follows the rules of the chain, with the header fields and the state that the client wants, and holds calls
-//! instead of signed transactions. One state lives through all blocks, so that a call sees what those before it did.
+//! Each block follows the rules of the chain, with the header fields and the state that the client
+//! wants, and holds calls instead of signed transactions. All blocks share one state, so that a
+//! call sees the effects of earlier calls.
 
 use alloy_consensus::{
     Header, SignableTransaction, Transaction as _, TxEip1559, TxEip7702, TxEnvelope, TxLegacy,
@@ -43,33 +44,36 @@ const TRANSFER_TOPIC: B256 =
     b256!("ddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef");
 /// Memory of the result of a call without its data.
 const CALL_BYTES: usize = 2_048;
+/// Memory of a log without its data.
+const LOG_BYTES: usize = 512;
 
 /// What a simulation starts from, and how it treats its calls.
 #[derive(Clone, Copy)]
 pub struct Simulation<'a> {
     /// The chain.
     pub spec: &'a ChainSpec,
-    /// Header of the block below.
+    /// The header of the block on top of which the simulation starts.
     pub parent: &'a Header,
-    /// Its hash.
+    /// The parent's hash.
     pub parent_hash: B256,
-    /// State after it.
+    /// The state after the parent.
     pub state: &'a dyn FlatState,
     /// Whether nonces, fees and balances must be those of valid transactions.
     pub validates: bool,
     /// Whether transfers of ether are reported as logs.
     pub logs_transfers: bool,
-    /// Gas of all calls together.
+    /// The limit on the gas of all calls together.
     pub gas_cap: u64,
 }
 
 /// A block to be simulated.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedBlock {
-    /// Number, time stamp, gas limit, beneficiary, PREVRANDAO, beacon root, and the base fee if it is not to follow from
-    /// the block before. The other fields follow from the execution.
+    /// Supplies the number, timestamp, gas limit, beneficiary, PREVRANDAO and beacon root, and
+    /// optionally the base fee, which otherwise follows from the previous block. The other fields
+    /// follow from the execution.
     pub header: Header,
-    /// Changes of the state before it.
+    /// The state overrides that are applied before the block.
     pub overrides: StateOverrides,
     /// Its calls.
     pub calls: Vec<CallRequest>,
@@ -80,7 +84,7 @@ pub struct SimulatedBlock {
 pub struct SimulatedCall {
     /// How it ended.
     pub outcome: CallOutcome,
-    /// Its logs, with those of transfers where they are wanted, each with its index in the block.
+    /// The call's logs, including those of transfers if requested, each with its index in the block.
     pub logs: Vec<(u64, Log)>,
     /// Gas that it needed before refunds.
     pub max_used_gas: u64,
@@ -139,7 +143,8 @@ impl From<StateError> for SimulationError {
 /// Simulates blocks one on top of another.
 ///
 /// # Errors
-/// When a call is not valid, an override cannot be applied, the state cannot be read, or a limit is reached.
+/// When a call is not valid, an override cannot be applied, the state cannot be read, or a limit
+/// is reached.
 pub fn simulate(
     simulation: &Simulation<'_>,
     blocks: Vec<SimulatedBlock>,
@@ -153,9 +158,9 @@ pub fn simulate(
             Some(last) => (&last.header, last.hash),
             None => (simulation.parent, simulation.parent_hash),
         };
-        let (result, after) =
+        let (result, database_after) =
             simulate_block(simulation, parent, database, block, &mut gas_left, limits)?;
-        database = after;
+        database = database_after;
         results.push(result);
     }
     Ok(results)
@@ -172,28 +177,32 @@ fn simulate_block<'a>(
     let spec = simulation.spec;
     let rules = BlockRules::of(spec, &block.header, simulation.state).map_err(CallError::from)?;
     let base_fee = block.header.base_fee_per_gas.unwrap_or_else(|| {
-        let follows = next_base_fee(parent, &rules.params);
-        if simulation.validates { follows } else { 0 }
+        let derived_fee = next_base_fee(parent, &rules.params);
+        if simulation.validates { derived_fee } else { 0 }
     });
     let mut header = Header {
         parent_hash,
         base_fee_per_gas: Some(base_fee),
         ..block.header
     };
+
     let mut cfg = cfg(spec, &rules);
     cfg.disable_nonce_check = !simulation.validates;
     cfg.tx_gas_limit_cap = Some(u64::MAX);
     cfg.disable_block_gas_limit = true;
     cfg.disable_eip3607 = true;
+
     let mut evm = evm(cfg, block_env(&header), database, limits.time);
     override_state(&mut evm, &block.overrides)?;
     begin_block(&mut evm, &header).map_err(CallError::from)?;
-    let mut evm = evm.with_inspector(CallLogs {
-        transfers: simulation.logs_transfers,
-        ..CallLogs::default()
+    let mut evm = evm.with_inspector(LogCollector {
+        logs_transfers: simulation.logs_transfers,
+        ..LogCollector::default()
     });
 
-    let (mut transactions, mut calls, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut transactions = Vec::new();
+    let mut calls = Vec::new();
+    let mut receipts = Vec::new();
     for mut call in block.calls {
         let remaining = header.gas_limit.saturating_sub(header.gas_used);
         let required = call.gas.unwrap_or(remaining);
@@ -203,39 +212,45 @@ fn simulate_block<'a>(
                 required,
             });
         }
+
+        // Fill in the gas limit and the nonce, which the call's transaction needs too.
         let gas = required.min(*gas_left);
         let state = &mut evm.ctx.journaled_state.database;
         let account_nonce = state.nonce(call.from)?;
         let nonce = call.nonce.unwrap_or(account_nonce);
-        (call.gas, call.nonce) = (Some(gas), Some(nonce));
+        call.gas = Some(gas);
+        call.nonce = Some(nonce);
         let tx = TxEnv {
             gas_limit: gas,
-            // revm refuses the highest nonce even when it checks none.
+            // revm refuses a nonce of `u64::MAX` even when its nonce check is off.
             nonce: if simulation.validates { nonce } else { 0 },
             ..tx_env(spec, &call)?
         };
-        // As for other calls, one that pays nothing sees no base fee.
+
+        // As in `eth_call`, a call that pays no fee sees a base fee of zero.
         let is_free = !simulation.validates && tx.gas_price == 0;
         evm.ctx.block.basefee = if is_free { 0 } else { base_fee };
+
         begin_transaction(&mut evm);
-        evm.inspector.open.clear();
-        let done = evm.inspect_tx(tx);
-        let mut done = done.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
+        evm.inspector.open_frames.clear();
+        let execution = evm.inspect_tx(tx);
+        let mut executed = execution.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
             EvmRejection::Transaction(why) => SimulationError::Transaction { why, gas },
             EvmRejection::State(error) => error.into(),
             EvmRejection::Interrupted => CallError::Interrupted.into(),
         })?;
-        let max_used_gas = done.result.gas().total_gas_spent();
-        let ended = outcome(done.result, &evm.ctx);
+        let max_used_gas = executed.result.gas().total_gas_spent();
+        let call_outcome = outcome(executed.result, &evm.ctx);
+
+        // The highest nonce wraps around in geth, but saturates in revm. Follow geth.
         if account_nonce == u64::MAX
-            && let Some(sender) = done.state.get_mut(&call.from)
+            && let Some(sender) = executed.state.get_mut(&call.from)
         {
-            // It wraps in geth, and saturates in revm.
             sender.info.nonce = 0;
         }
-        evm.commit(done.state);
+        evm.commit(executed.state);
 
-        let (gas_used, success, data, emitted) = match &ended {
+        let (gas_used, success, output_bytes, receipt_logs) = match &call_outcome {
             CallOutcome::Success {
                 output,
                 gas_used,
@@ -246,16 +261,23 @@ fn simulate_block<'a>(
             }
             CallOutcome::Halt { gas_used, .. } => (*gas_used, false, 0, Vec::new()),
         };
-        let logs = std::mem::take(&mut evm.inspector.done);
-        let logged: usize = logs
+
+        // Count the call's result against the memory limit.
+        let logs = std::mem::take(&mut evm.inspector.finished_logs);
+        let log_bytes: usize = logs
             .iter()
-            .map(|(_, log)| 512 + 2 * log.data.data.len())
+            .map(|(_, log)| LOG_BYTES + 2 * log.data.data.len())
             .sum();
-        if !limits.memory.take(CALL_BYTES + 2 * data + logged) {
+        if !limits
+            .memory
+            .take(CALL_BYTES + 2 * output_bytes + log_bytes)
+        {
             return Err(SimulationError::TooLarge);
         }
+
         header.gas_used = header.gas_used.saturating_add(gas_used);
         *gas_left = gas_left.saturating_sub(gas_used);
+
         let tx = unsigned(spec.chain_id(), &call);
         receipts.push(Receipt {
             failure: None,
@@ -263,19 +285,20 @@ fn simulate_block<'a>(
             success,
             gas_used,
             cumulative_gas_used: header.gas_used,
-            logs: emitted,
+            logs: receipt_logs,
             contract_address: tx.is_create().then(|| call.from.create(nonce)),
             effective_gas_price: tx.effective_gas_price(Some(base_fee)),
         });
         transactions.push((call.from, tx));
         calls.push(SimulatedCall {
-            outcome: ended,
+            outcome: call_outcome,
             logs,
             max_used_gas: max_used_gas.max(gas_used),
             is_capped: gas < required,
         });
     }
 
+    // Complete the header with the results of the calls.
     let database = evm.ctx.journaled_state.database;
     let mut diff = database.diff_with_overrides()?;
     header.state_root = update_root(simulation.state, &mut diff)?;
@@ -286,6 +309,7 @@ fn simulate_block<'a>(
         .collect();
     header.transactions_root = ordered_trie_root_encoded(&encoded);
     header.requests_hash = Some(requests_hash(&[]));
+
     let result = Simulated {
         hash: header.hash_slow(),
         size: ethereum_size(&header, encoded.iter().map(|tx| &tx[..])),
@@ -296,12 +320,15 @@ fn simulate_block<'a>(
     Ok((result, database))
 }
 
-/// A call as a transaction whose signature is all zeros.
+/// Converts a call into a transaction whose signature is all zeros.
 pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
     let signature = Signature::new(U256::ZERO, U256::ZERO, false);
-    let (nonce, gas_limit) = (call.nonce.unwrap_or_default(), call.gas.unwrap_or_default());
+    let nonce = call.nonce.unwrap_or_default();
+    let gas_limit = call.gas.unwrap_or_default();
     let to = call.to.map_or(TxKind::Create, TxKind::Call);
-    let (value, input) = (call.value, call.input.clone());
+    let value = call.value;
+    let input = call.input.clone();
+
     if let Some(gas_price) = call.gas_price {
         let tx = TxLegacy {
             chain_id: Some(chain_id),
@@ -314,6 +341,7 @@ pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
         };
         return tx.into_signed(signature).into();
     }
+
     let max_fee_per_gas = call.max_fee_per_gas.unwrap_or_default();
     let max_priority_fee_per_gas = call.max_priority_fee_per_gas.unwrap_or_default();
     let access_list = call.access_list.clone();
@@ -332,6 +360,7 @@ pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
         };
         return tx.into_signed(signature).into();
     }
+
     let tx = TxEip1559 {
         chain_id,
         nonce,
@@ -346,25 +375,27 @@ pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
     tx.into_signed(signature).into()
 }
 
-/// Collects the logs of a call, and one for each transfer of ether in it. Logs of calls that failed are dropped.
+/// Collects the logs of a call, and optionally adds a log for each transfer of ether in it. The
+/// logs of call frames that fail are dropped.
 #[derive(Default)]
-struct CallLogs {
-    transfers: bool,
-    /// Logs of the calls that have not ended.
-    open: Vec<Vec<(u64, Log)>>,
-    done: Vec<(u64, Log)>,
-    /// Logs of the block so far. As in geth, dropped ones use up their index.
-    count: u64,
+struct LogCollector {
+    logs_transfers: bool,
+    /// The logs of each call frame that has not ended, with the innermost frame last.
+    open_frames: Vec<Vec<(u64, Log)>>,
+    /// The logs of the outermost frame, once it has succeeded.
+    finished_logs: Vec<(u64, Log)>,
+    /// The index of the next log in the block. As in geth, dropped logs use up their index.
+    next_log_index: u64,
 }
 
-impl CallLogs {
-    fn begin(&mut self, from: Address, to: Address, value: U256) {
-        self.open.push(Vec::new());
+impl LogCollector {
+    fn begin_frame(&mut self, from: Address, to: Address, value: U256) {
+        self.open_frames.push(Vec::new());
         self.transfer(from, to, value);
     }
 
     fn transfer(&mut self, from: Address, to: Address, value: U256) {
-        if !self.transfers || value.is_zero() {
+        if !self.logs_transfers || value.is_zero() {
             return;
         }
         let topics = vec![TRANSFER_TOPIC, from.into_word(), to.into_word()];
@@ -376,23 +407,26 @@ impl CallLogs {
     }
 
     fn emit(&mut self, log: Log) {
-        self.add([(self.count, log)]);
-        self.count += 1;
+        self.add([(self.next_log_index, log)]);
+        self.next_log_index += 1;
     }
 
     fn add(&mut self, logs: impl IntoIterator<Item = (u64, Log)>) {
-        self.open.last_mut().unwrap_or(&mut self.done).extend(logs);
+        self.open_frames
+            .last_mut()
+            .unwrap_or(&mut self.finished_logs)
+            .extend(logs);
     }
 
-    fn end(&mut self, succeeded: bool) {
-        let logs = self.open.pop().unwrap_or_default();
+    fn end_frame(&mut self, succeeded: bool) {
+        let logs = self.open_frames.pop().unwrap_or_default();
         if succeeded {
             self.add(logs);
         }
     }
 }
 
-impl<'a> Inspector<EvmContext<'a>> for CallLogs {
+impl<'a> Inspector<EvmContext<'a>> for LogCollector {
     fn log(&mut self, _: &mut EvmContext<'a>, log: Log) {
         self.emit(log);
     }
@@ -403,12 +437,12 @@ impl<'a> Inspector<EvmContext<'a>> for CallLogs {
             .transfer_value()
             .filter(|_| !inputs.scheme.is_call_code())
             .unwrap_or_default();
-        self.begin(inputs.transfer_from(), inputs.transfer_to(), value);
+        self.begin_frame(inputs.transfer_from(), inputs.transfer_to(), value);
         None
     }
 
     fn call_end(&mut self, _: &mut EvmContext<'a>, _: &CallInputs, end: &mut CallEnd) {
-        self.end(end.result.result.is_ok());
+        self.end_frame(end.result.result.is_ok());
     }
 
     fn create(
@@ -419,12 +453,12 @@ impl<'a> Inspector<EvmContext<'a>> for CallLogs {
         let creator = context.journaled_state.load_account(inputs.caller());
         let nonce = creator.map_or(0, |creator| creator.data.info.nonce);
         let created = inputs.created_address(nonce);
-        self.begin(inputs.caller(), created, inputs.value());
+        self.begin_frame(inputs.caller(), created, inputs.value());
         None
     }
 
     fn create_end(&mut self, _: &mut EvmContext<'a>, _: &CreateInputs, end: &mut CreateEnd) {
-        self.end(end.result.result.is_ok());
+        self.end_frame(end.result.result.is_ok());
     }
 
     fn selfdestruct(&mut self, contract: Address, target: Address, value: U256) {

@@ -1,7 +1,7 @@
 //! The default tracer (execution-apis, `opcode-tracer.yaml`), streamed.
 //!
-//! Each step is encoded while it runs and then forgotten, so a trace takes no more memory than its JSON. As in geth, empty
-//! fields are left out.
+//! Each step is encoded while it runs and then forgotten, so a trace takes no more memory than its
+//! JSON. As in geth, empty fields are left out.
 
 use std::{
     collections::BTreeMap,
@@ -28,15 +28,15 @@ pub trait StepSink {
     fn append(&self, json: &str) -> bool;
 }
 
-struct Output<'a>(&'a dyn StepSink);
+struct JsonWriter<'a>(&'a dyn StepSink);
 
-impl Write for Output<'_> {
+impl Write for JsonWriter<'_> {
     fn write_str(&mut self, json: &str) -> fmt::Result {
         self.0.append(json).then_some(()).ok_or(fmt::Error)
     }
 }
 
-impl Output<'_> {
+impl JsonWriter<'_> {
     /// Writes a member that is a list of hexadecimal strings.
     fn list(&mut self, name: &str, items: impl Iterator<Item = impl fmt::LowerHex>) -> fmt::Result {
         write!(self, r#","{name}":["#)?;
@@ -54,30 +54,32 @@ fn separator(is_first: bool) -> &'static str {
 /// What a step needs to remember until its instruction has run.
 struct OpenStep {
     op: u8,
-    gas: u64,
+    gas_before: u64,
+    /// The top two words of the stack, which are the key and the value of a storage access.
     operands: [Option<B256>; 2],
 }
 
 /// Traces the instructions of one transaction at a time.
 pub(super) struct StructLogger<'a> {
-    out: Output<'a>,
+    out: JsonWriter<'a>,
     options: GethDefaultTracingOptions,
-    steps: u64,
-    open: Option<OpenStep>,
+    step_count: u64,
+    open_step: Option<OpenStep>,
     /// The refund counter in each running frame, its callers included. revm counts per frame.
-    refunds: Vec<i64>,
-    /// The slots that each contract has touched. Each was written out, so the sink bounds them.
+    refund_by_frame: Vec<i64>,
+    /// The slots that each contract has touched. Each slot is also written to the sink, so the
+    /// sink's limit bounds this map.
     storage: BTreeMap<Address, BTreeMap<B256, B256>>,
 }
 
 impl<'a> StructLogger<'a> {
     pub(super) fn new(options: GethDefaultTracingOptions, sink: &'a dyn StepSink) -> Self {
         Self {
-            out: Output(sink),
+            out: JsonWriter(sink),
             options,
-            steps: 0,
-            open: None,
-            refunds: Vec::new(),
+            step_count: 0,
+            open_step: None,
+            refund_by_frame: Vec::new(),
             storage: BTreeMap::new(),
         }
     }
@@ -93,19 +95,29 @@ impl<'a> StructLogger<'a> {
         interpreter: &Interpreter,
         context: &EvmContext<'_>,
     ) -> fmt::Result {
-        // A limit of zero is none.
-        if self.steps > 0 && self.options.limit == Some(self.steps) {
+        // A limit of zero means no limit.
+        if self.step_count > 0 && self.options.limit == Some(self.step_count) {
             return Ok(());
         }
-        let (out, stack) = (&mut self.out, &interpreter.stack);
-        let (pc, op) = (interpreter.bytecode.pc(), interpreter.bytecode.opcode());
-        let (gas, depth) = (interpreter.gas.remaining(), context.journaled_state.depth());
-        write!(out, r#"{}{{"pc":{pc},"op":"#, separator(self.steps == 0))?;
+
+        let out = &mut self.out;
+        let stack = &interpreter.stack;
+        let pc = interpreter.bytecode.pc();
+        let op = interpreter.bytecode.opcode();
+        let gas = interpreter.gas.remaining();
+        let depth = context.journaled_state.depth();
+
+        write!(
+            out,
+            r#"{}{{"pc":{pc},"op":"#,
+            separator(self.step_count == 0)
+        )?;
         match OpCode::new(op) {
             Some(known) => write!(out, r#""{}""#, known.as_str())?,
             None => write!(out, r#""opcode {op:#x} not defined""#)?,
         }
         write!(out, r#","gas":{gas},"depth":{depth}"#)?;
+
         if self.options.is_stack_enabled() {
             out.list("stack", stack.data().iter())?;
         }
@@ -117,9 +129,14 @@ impl<'a> StructLogger<'a> {
         if self.options.is_memory_enabled() && !memory.is_empty() {
             out.list("memory", memory.chunks(32).map(B256::right_padding_from))?;
         }
+
         let operands = [0, 1].map(|index| stack.peek(index).ok().map(B256::from));
-        self.open = Some(OpenStep { op, gas, operands });
-        self.steps += 1;
+        self.open_step = Some(OpenStep {
+            op,
+            gas_before: gas,
+            operands,
+        });
+        self.step_count += 1;
         Ok(())
     }
 
@@ -131,19 +148,22 @@ impl<'a> StructLogger<'a> {
     ) -> fmt::Result {
         let Some(OpenStep {
             op,
-            gas,
+            gas_before,
             operands: [key, value],
-        }) = self.open.take()
+        }) = self.open_step.take()
         else {
             return Ok(());
         };
-        let cost = gas.saturating_sub(interpreter.gas.remaining());
+
+        let cost = gas_before.saturating_sub(interpreter.gas.remaining());
         write!(self.out, r#","gasCost":{cost}"#)?;
+
         let result = interpreter.bytecode.instruction_result();
         let halt = result.and_then(|result| SuccessOrHalt::<HaltReason>::from(result).to_halt());
         if let Some(reason) = &halt {
             write!(self.out, r#","error":"{}""#, halt_reason(reason, context))?;
         }
+
         let value = match op {
             opcode::SLOAD if halt.is_none() => interpreter.stack.peek(0).ok().map(B256::from),
             opcode::SSTORE => value,
@@ -154,17 +174,19 @@ impl<'a> StructLogger<'a> {
         {
             self.touch(interpreter.input.target_address(), key, value)?;
         }
-        self.refunds
+
+        // Keep only the callers' counters, and add this frame's refund to that of its caller.
+        self.refund_by_frame
             .truncate(context.journaled_state.depth().saturating_sub(1));
-        let refund = self.refunds.last().unwrap_or(&0) + interpreter.gas.refunded();
-        self.refunds.push(refund);
+        let refund = self.refund_by_frame.last().unwrap_or(&0) + interpreter.gas.refunded();
+        self.refund_by_frame.push(refund);
         if refund > 0 {
             write!(self.out, r#","refund":{refund}"#)?;
         }
         self.out.write_str("}")
     }
 
-    /// Records a slot, and writes all that the contract has touched.
+    /// Records a slot, and writes all the slots that the contract has touched.
     fn touch(&mut self, contract: Address, key: B256, value: B256) -> fmt::Result {
         let slots = self.storage.entry(contract).or_default();
         slots.insert(key, value);

@@ -1,12 +1,14 @@
 //! Executions under a tracer, bounded in time and memory.
 //!
-//! [`Replay`] executes the transactions of a block again, on the state before it, and traces those that the caller picks;
-//! [`trace_call`] traces a client's call. The tracers are those of `revm-inspectors`, in geth's forms, except
-//! for the default one: its steps go to the [`StepSink`], and its result has none.
+//! [`Replay`] executes the transactions of a block again, on the state before it, and traces those
+//! that the caller picks. [`trace_call`] traces a client's call. The tracers are those of
+//! `revm-inspectors`, with geth's output formats. The exception is the default tracer: its steps go
+//! to the [`StepSink`], and its result contains no steps.
 //!
-//! What a tracer records can be a thousand times as large as the transaction, and the library bounds only a part of it.
-//! A [`Guard`] therefore runs before each tracer: it counts an upper bound of what will be recorded, and ends the
-//! execution when [`TraceMemory`] has no more. Time is bounded as for any execution ([`super::deadline`]).
+//! What a tracer records can be a thousand times as large as the transaction, and the library
+//! bounds only a part of it. A [`MemoryGuard`] therefore runs before each tracer: it counts an
+//! upper bound of what will be recorded, and ends the execution when [`TraceMemory`] is exhausted.
+//! Time is bounded as for any execution ([`super::deadline`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +36,7 @@ use revm_inspectors::tracing::{
 use super::{
     CallError, CallRequest, ExecutionError, StateOverrides,
     blocks::begin_block,
-    calls::Session,
+    calls::CallSession,
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
     evm::{EvmRejection, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
@@ -49,7 +51,7 @@ use crate::{
 
 /// Memory for what a tracer records.
 pub trait TraceMemory: StepSink {
-    /// Takes so many more bytes. Returns `false` when there are not so many left, which ends the trace.
+    /// Reserves `bytes` more bytes. Returns `false` if too few are left, which ends the trace.
     fn take(&self, bytes: usize) -> bool;
 }
 
@@ -58,7 +60,7 @@ pub trait TraceMemory: StepSink {
 pub struct TraceLimits<'a> {
     /// Time for the execution.
     pub time: &'a dyn TimeLimit,
-    /// Memory for its record.
+    /// Memory for what the tracer records.
     pub memory: &'a dyn TraceMemory,
 }
 
@@ -68,7 +70,7 @@ pub enum TraceError {
     /// The time limit was reached. The message is geth's.
     #[error("execution timeout")]
     Interrupted,
-    /// The record is larger than allowed.
+    /// The trace is larger than allowed.
     #[error("the trace is too large; ask for one with fewer details")]
     TooLarge,
     /// There is no such tracer, or it has no such settings.
@@ -77,7 +79,7 @@ pub enum TraceError {
         /// Cause.
         detail: String,
     },
-    /// The transaction cannot be executed at its place.
+    /// The transaction cannot be executed at its position in the block.
     #[error("tracing failed: {0}")]
     Transaction(TransactionError),
     /// The call cannot be executed.
@@ -113,54 +115,64 @@ impl From<ExecutionError> for TraceError {
 
 /// Memory of a step without its stack: the library's record and its copy in geth's form.
 const STEP_BYTES: usize = 640;
-/// Memory of a word on the stack, in both.
+/// Memory of a word on the stack, in the library's record and its copy together.
 const STACK_WORD_BYTES: usize = 64;
-/// Memory of a storage slot in a step: each step that touches storage lists all slots that its contract has touched.
+/// Memory of a storage slot in a step. Each step that touches storage lists all slots that its
+/// contract has touched.
 const SLOT_BYTES: usize = 80;
 /// Memory of a call or a log without its data.
 const CALL_BYTES: usize = 2_048;
-/// Memory for each level of a call: flat traces name the path to it.
+/// Memory for each level of a call's depth, because flat traces list the path to each call.
 const LEVEL_BYTES: usize = 16;
 
 /// Counts what a tracer is about to record, and stops the execution when that is too much.
-pub(super) struct Guard<'a> {
+pub(super) struct MemoryGuard<'a> {
     memory: &'a dyn TraceMemory,
     /// Whether the library's tracer records each step, with its memory and hashed data.
     records_steps: bool,
     /// The default tracer, which runs in place of the library's.
     logger: Option<StructLogger<'a>>,
     /// Slots that each contract has touched.
-    slots: BTreeMap<Address, BTreeSet<U256>>,
-    exceeded: bool,
-    /// What [`own_heir`] returned for the current step.
-    own_heir: Option<(Address, U256)>,
+    touched_slots: BTreeMap<Address, BTreeSet<U256>>,
+    is_memory_exhausted: bool,
+    /// What [`selfdestruct_to_self`] returned for the current step.
+    selfdestruct_to_self: Option<(Address, U256)>,
 }
 
-/// Returns the contract and its balance if it is about to destroy itself in its own favour.
-fn own_heir(interpreter: &Interpreter, context: &EvmContext<'_>) -> Option<(Address, U256)> {
+/// Returns the contract and its balance if the next instruction is a SELFDESTRUCT that names the
+/// contract itself as the beneficiary.
+fn selfdestruct_to_self(
+    interpreter: &Interpreter,
+    context: &EvmContext<'_>,
+) -> Option<(Address, U256)> {
     if interpreter.bytecode.opcode() != opcode::SELFDESTRUCT {
         return None;
     }
+
     let contract = interpreter.input.target_address();
-    let heir = interpreter.stack.peek(0).ok()?;
+    let beneficiary = interpreter.stack.peek(0).ok()?;
     let balance = context.journaled_state.state.get(&contract)?.info.balance;
-    (Address::from_word(B256::from(heir)) == contract).then_some((contract, balance))
+    (Address::from_word(B256::from(beneficiary)) == contract).then_some((contract, balance))
 }
 
-impl Guard<'_> {
+impl MemoryGuard<'_> {
+    /// Reserves memory for the library's tracer. The default tracer is bounded by its sink instead.
     fn take(&mut self, bytes: usize) {
-        self.exceeded |= self.logger.is_none() && !self.memory.take(bytes);
+        self.is_memory_exhausted |= self.logger.is_none() && !self.memory.take(bytes);
     }
 
+    /// Reserves an upper bound of the memory that the record of the next instruction needs.
     fn take_step(&mut self, interpreter: &Interpreter) {
         let stack = &interpreter.stack;
         let mut bytes = STEP_BYTES + STACK_WORD_BYTES * stack.len();
-        // A copy, and its text.
+
+        // The tracer keeps a copy of the EVM's memory, and that copy's text.
         bytes = bytes.saturating_add(interpreter.memory.size().saturating_mul(4));
+
         match interpreter.bytecode.opcode() {
             opcode::SLOAD | opcode::SSTORE => {
-                let slots = self.slots.entry(interpreter.input.target_address());
-                let slots = slots.or_default();
+                let contract = interpreter.input.target_address();
+                let slots = self.touched_slots.entry(contract).or_default();
                 slots.extend(stack.peek(0).ok());
                 bytes += SLOT_BYTES * slots.len();
             }
@@ -174,19 +186,20 @@ impl Guard<'_> {
     }
 }
 
-impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
+impl<'a> Inspector<EvmContext<'a>> for MemoryGuard<'_> {
     fn step(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
-        self.own_heir = own_heir(interpreter, context);
+        self.selfdestruct_to_self = selfdestruct_to_self(interpreter, context);
         if let Some(logger) = &mut self.logger
-            && !self.exceeded
+            && !self.is_memory_exhausted
         {
-            self.exceeded = logger.before(interpreter, context).is_err();
+            self.is_memory_exhausted = logger.before(interpreter, context).is_err();
         }
-        if self.records_steps && !self.exceeded {
+        if self.records_steps && !self.is_memory_exhausted {
             self.take_step(interpreter);
         }
-        if self.exceeded {
-            // Without an error in the context revm takes the result for a failing database.
+
+        if self.is_memory_exhausted {
+            // Without an error in the context, revm would mistake the halt for a database failure.
             context.error = Err(ContextError::Custom(String::new()));
             interpreter.halt_fatal();
         }
@@ -194,10 +207,12 @@ impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
 
     fn step_end(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
         if let Some(logger) = &mut self.logger {
-            self.exceeded |= logger.after(interpreter, context).is_err();
+            self.is_memory_exhausted |= logger.after(interpreter, context).is_err();
         }
-        // revm reports a SELFDESTRUCT to tracers by its entry in the journal, and makes none for this one.
-        if let Some((contract, balance)) = self.own_heir.take() {
+
+        // revm reports a SELFDESTRUCT to tracers through its journal entry, but makes no entry if
+        // the contract is its own beneficiary. Add the entry here.
+        if let Some((contract, balance)) = self.selfdestruct_to_self.take() {
             context
                 .journaled_state
                 .journal
@@ -235,13 +250,16 @@ impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
 }
 
 /// A tracer behind its guard.
-pub(super) type Watched<'a> = (Guard<'a>, DebugInspector);
+pub(super) type GuardedTracer<'a> = (MemoryGuard<'a>, DebugInspector);
 
-fn watch(
+/// Creates the tracer that `options` names, together with its guard.
+fn guarded_tracer(
     mut options: GethDebugTracingOptions,
     memory: &dyn TraceMemory,
-) -> Result<Watched<'_>, TraceError> {
+) -> Result<GuardedTracer<'_>, TraceError> {
     let records_steps = options.tracer == Some(GethDebugBuiltInTracerType::Erc7562Tracer.into());
+
+    // The default tracer is our own `StructLogger`, so the library's tracer has nothing to do.
     let is_default = options
         .tracer
         .as_ref()
@@ -250,19 +268,20 @@ fn watch(
     if is_default {
         options.tracer = Some(GethDebugBuiltInTracerType::NoopTracer.into());
     }
-    let tracer = DebugInspector::new(options).map_err(|error| wrong_tracer(&error))?;
-    let guard = Guard {
+
+    let tracer = DebugInspector::new(options).map_err(|error| tracer_error(&error))?;
+    let guard = MemoryGuard {
         memory,
         records_steps,
         logger,
-        slots: BTreeMap::new(),
-        exceeded: false,
-        own_heir: None,
+        touched_slots: BTreeMap::new(),
+        is_memory_exhausted: false,
+        selfdestruct_to_self: None,
     };
     Ok((guard, tracer))
 }
 
-fn wrong_tracer(error: &DebugInspectorError) -> TraceError {
+fn tracer_error(error: &DebugInspectorError) -> TraceError {
     let detail = match error {
         DebugInspectorError::JsTracerNotEnabled => {
             "unknown name, and JavaScript is not supported; use callTracer, flatCallTracer, prestateTracer, 4byteTracer, \
@@ -275,30 +294,36 @@ fn wrong_tracer(error: &DebugInspectorError) -> TraceError {
 }
 
 /// Executes a transaction, and returns its trace and what it changes.
-fn traced(
-    evm: &mut Evm<'_, Watched<'_>>,
+fn trace_transaction(
+    evm: &mut Evm<'_, GuardedTracer<'_>>,
     tx: TxEnv,
-    place: TransactionContext,
+    tx_context: TransactionContext,
     base_fee: u64,
     diff: Option<&mut parity::StateDiff>,
 ) -> Result<(GethTrace, EvmState), TraceError> {
     begin_transaction(evm);
-    evm.inspector.0.exceeded = false;
-    evm.inspector.0.slots.clear();
-    if let Some(logger) = &mut evm.inspector.0.logger {
+
+    // Forget the previous transaction. `fuse` resets the library's tracer.
+    let (guard, tracer) = &mut evm.inspector;
+    guard.is_memory_exhausted = false;
+    guard.touched_slots.clear();
+    if let Some(logger) = &mut guard.logger {
         logger.reset();
     }
-    let fused = evm.inspector.1.fuse();
-    fused.map_err(|error| wrong_tracer(&error))?;
+    tracer.fuse().map_err(|error| tracer_error(&error))?;
+
     let executed = evm.inspect_tx(tx);
-    if evm.inspector.0.exceeded {
+    if evm.inspector.0.is_memory_exhausted {
         return Err(TraceError::TooLarge);
     }
     let executed = executed.map_err(|error| refusal(error, &evm.ctx, base_fee))?;
+
     if let Some(diff) = diff {
-        // The guard does not count this: each change costs thousands of gas.
+        // The guard does not count the diff. Gas bounds it, as each change costs thousands of gas.
         populate_state_diff(diff, &evm.ctx.journaled_state.database, &executed.state)?;
     }
+
+    // The default tracer has already written its steps to the sink.
     if evm.inspector.0.logger.is_some() {
         let frame = DefaultFrame {
             failed: !executed.result.is_success(),
@@ -308,10 +333,12 @@ fn traced(
         };
         return Ok((frame.into(), executed.state));
     }
-    let (context, tracer) = (&mut evm.ctx, &mut evm.inspector.1);
+
+    let context = &mut evm.ctx;
+    let tracer = &mut evm.inspector.1;
     let database = &mut context.journaled_state.database;
     let trace = tracer.get_result(
-        Some(place),
+        Some(tx_context),
         &context.tx,
         &context.block,
         &executed,
@@ -328,16 +355,16 @@ fn traced(
 
 /// A block that is executed again, transaction by transaction.
 pub struct Replay<'a> {
-    evm: Evm<'a, Watched<'a>>,
+    evm: Evm<'a, GuardedTracer<'a>>,
     base_fee: u64,
     block_hash: B256,
     /// Whether senders and deployers need a role.
     has_permissions: bool,
-    next: usize,
+    next_tx_index: usize,
 }
 
 impl<'a> Replay<'a> {
-    /// Starts the block with this header; `state` is the one before it.
+    /// Starts the block with this header; `state` is the state before the block.
     ///
     /// # Errors
     /// When there is no such tracer, the state cannot be read, or the time is over.
@@ -348,17 +375,19 @@ impl<'a> Replay<'a> {
         options: GethDebugTracingOptions,
         limits: TraceLimits<'a>,
     ) -> Result<Self, TraceError> {
-        let watched = watch(options, limits.memory)?;
+        let tracer = guarded_tracer(options, limits.memory)?;
         let rules = BlockRules::of(spec, header, state)?;
-        let (cfg, block) = (cfg(spec, &rules), block_env(header));
-        let mut evm = evm(cfg, block, BlockState::new(state), limits.time).with_inspector(watched);
+
+        let cfg = cfg(spec, &rules);
+        let block = block_env(header);
+        let mut evm = evm(cfg, block, BlockState::new(state), limits.time).with_inspector(tracer);
         begin_block(&mut evm, header)?;
         Ok(Self {
             evm,
             base_fee: header.base_fee_per_gas.unwrap_or_default(),
             block_hash,
             has_permissions: rules.params.requires_account_roles,
-            next: 0,
+            next_tx_index: 0,
         })
     }
 
@@ -373,14 +402,19 @@ impl<'a> Replay<'a> {
     /// Executes the next transaction of the block without a trace.
     ///
     /// # Errors
-    /// When it is not valid at its place, the state cannot be read, or the time is over.
+    /// When the transaction is not valid at its position, the state cannot be read, or the time is
+    /// over.
     pub fn skip(&mut self, tx: &Transaction) -> Result<(), TraceError> {
         self.permit(tx)?;
+
         begin_transaction(&mut self.evm);
-        let executed = self.evm.transact(tx_env(tx));
-        let executed = executed.map_err(|error| refusal(error, &self.evm.ctx, self.base_fee))?;
+        let executed = self
+            .evm
+            .transact(tx_env(tx))
+            .map_err(|error| refusal(error, &self.evm.ctx, self.base_fee))?;
+
         self.evm.commit(executed.state);
-        self.next += 1;
+        self.next_tx_index += 1;
         Ok(())
     }
 
@@ -392,7 +426,7 @@ impl<'a> Replay<'a> {
         self.trace_with_diff(tx, None)
     }
 
-    /// As [`Self::trace`], and records in `diff` what the transaction changes.
+    /// Traces the next transaction like [`Self::trace`], and records its changes in `diff`.
     ///
     /// # Errors
     /// As [`Self::trace`].
@@ -402,13 +436,14 @@ impl<'a> Replay<'a> {
         diff: Option<&mut parity::StateDiff>,
     ) -> Result<GethTrace, TraceError> {
         self.permit(tx)?;
-        let place = TransactionContext::default()
+        let tx_context = TransactionContext::default()
             .with_block_hash(self.block_hash)
-            .with_tx_index(self.next)
+            .with_tx_index(self.next_tx_index)
             .with_tx_hash(tx.hash());
-        let (trace, state) = traced(&mut self.evm, tx_env(tx), place, self.base_fee, diff)?;
+        let (trace, state) =
+            trace_transaction(&mut self.evm, tx_env(tx), tx_context, self.base_fee, diff)?;
         self.evm.commit(state);
-        self.next += 1;
+        self.next_tx_index += 1;
         Ok(trace)
     }
 
@@ -434,12 +469,16 @@ pub fn trace_call(
     limits: TraceLimits<'_>,
     diff: Option<&mut parity::StateDiff>,
 ) -> Result<GethTrace, TraceError> {
-    let watched = watch(options, limits.memory)?;
-    let session = Session::new(spec, header, state, request, overrides, limits.time)?;
+    let tracer = guarded_tracer(options, limits.memory)?;
+    let session = CallSession::new(spec, header, state, request, overrides, limits.time)?;
     let gas_limit = request.gas.unwrap_or(gas_cap).min(gas_cap);
-    let (base_fee, tx) = (session.base_fee, session.tx);
-    let tx = TxEnv { gas_limit, ..tx };
-    let mut evm = session.evm.with_inspector(watched);
-    let place = TransactionContext::default();
-    traced(&mut evm, tx, place, base_fee, diff).map(|(trace, _)| trace)
+    let base_fee = session.base_fee;
+    let tx = TxEnv {
+        gas_limit,
+        ..session.tx
+    };
+
+    let mut evm = session.evm.with_inspector(tracer);
+    let tx_context = TransactionContext::default();
+    trace_transaction(&mut evm, tx, tx_context, base_fee, diff).map(|(trace, _)| trace)
 }

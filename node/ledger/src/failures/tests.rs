@@ -41,7 +41,7 @@ fn the_encoding_of_failures_is_pinned() {
 }
 
 #[test]
-fn failures_that_cannot_be_the_blocks_are_refused() {
+fn failures_that_do_not_match_the_block_are_refused() {
     let long = borsh::to_vec(&vec![Failure::Reverted(vec![0; MAX_REVERT_BYTES + 1])]).unwrap();
     let mut receipts = stored(&[receipt(Some(Failure::Halted))]);
     for bad in [

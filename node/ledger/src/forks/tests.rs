@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn a_slot_holds_a_schedule() {
-    assert_eq!(of_slot(U256::ZERO), ForkSchedule::default());
+    assert_eq!(from_slot(U256::ZERO), ForkSchedule::default());
     let next = ForkActivation {
         fork: Fork(3),
         height: Height(1 << 40),
@@ -13,6 +13,6 @@ fn a_slot_holds_a_schedule() {
             in_force,
             next_activation: next,
         };
-        assert_eq!(of_slot(to_slot(&schedule).1), schedule);
+        assert_eq!(from_slot(to_slot(&schedule).1), schedule);
     }
 }

@@ -1,4 +1,5 @@
-//! The accounts of a genesis document: all at once, or one after the other where they are many.
+//! Reads the accounts of a genesis document: all at once, or one by one if there are too many for
+//! memory.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +8,8 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use serde_json::{Map, Value};
 
 use super::{
-    Faults, FieldFault, GenesisError, address_of_text, bytes_of, number_of, u64_of, word_of,
-    word_of_text,
+    FaultCollector, FieldFault, GenesisError, address_of_text, bytes_of, number_of, u64_of,
+    word_of, word_of_text,
 };
 use crate::{
     forks::FORKS_ADDRESS,
@@ -21,9 +22,9 @@ use crate::{
 pub struct AllocAccount {
     /// Its address.
     pub address: Address,
-    /// The account; its storage root is that of no storage.
+    /// The account, with the storage root of an empty trie.
     pub account: Account,
-    /// Its code, or nothing.
+    /// Its code, which may be empty.
     pub code: Bytes,
 }
 
@@ -40,32 +41,33 @@ pub fn history_account() -> AllocAccount {
     }
 }
 
-/// Reads the name of an entry of `alloc`.
+/// Parses the key of an `alloc` entry as an address.
 ///
 /// # Errors
-/// When it is no address.
+/// When the key is not an address.
 pub fn read_address(name: &str) -> Result<Address, FieldFault> {
     address_of_text(name)
 }
 
-/// Reads an entry of `alloc` but for its storage.
+/// Reads an entry of `alloc`, except for its storage.
 ///
 /// # Errors
-/// When fields are missing or wrong; all of them are named.
+/// When fields are missing or wrong; the error lists all of them.
 pub fn read_account(name: &str, entry: &Map<String, Value>) -> Result<AllocAccount, GenesisError> {
-    let mut faults = Faults::default();
+    let mut faults = FaultCollector::default();
     let path = format!("alloc.{name}");
-    let read = faults
+    let account = faults
         .checked(&path, address_of_text(name))
-        .map(|address| account_of(address, entry, &path, &mut faults));
-    faults.end()?;
-    Ok(read.expect("a wrong address is a fault"))
+        .map(|address| read_account_fields(address, entry, &path, &mut faults));
+    faults.into_result()?;
+    Ok(account.expect("a wrong address is a fault"))
 }
 
-/// Reads an entry of an account's storage: the key and the value of the slot; `None` for zero, which is not stored.
+/// Reads an entry of an account's storage, and returns the slot's hashed key and its value. Returns
+/// `None` for a zero value, which is not stored.
 ///
 /// # Errors
-/// When name or value are no slot or hash.
+/// When the name or the value is not a hexadecimal string of up to 32 bytes.
 pub fn read_slot(name: &str, value: &Value) -> Result<Option<(B256, U256)>, FieldFault> {
     let slot = word_of_text(name)?;
     let value: U256 = word_of(value)?.into();
@@ -73,9 +75,9 @@ pub fn read_slot(name: &str, value: &Value) -> Result<Option<(B256, U256)>, Fiel
 }
 
 /// Reads `alloc` into accounts, storage and code.
-pub(super) fn read(root: &Value, faults: &mut Faults) -> StateDiff {
+pub(super) fn read(root: &Value, faults: &mut FaultCollector) -> StateDiff {
     let mut diff = StateDiff::default();
-    let mut supply = U256::ZERO;
+    let mut total_supply = U256::ZERO;
     let Some(alloc) = root.get("alloc") else {
         faults.add("alloc", FieldFault::Missing);
         return diff;
@@ -84,6 +86,7 @@ pub(super) fn read(root: &Value, faults: &mut Faults) -> StateDiff {
         faults.add("alloc", FieldFault::NoObject);
         return diff;
     };
+
     for (name, entry) in alloc {
         let path = format!("alloc.{name}");
         let Some(address) = faults.checked(&path, address_of_text(name)) else {
@@ -98,23 +101,28 @@ pub(super) fn read(root: &Value, faults: &mut Faults) -> StateDiff {
             faults.add(path, FieldFault::Twice);
             continue;
         }
-        let AllocAccount { account, code, .. } = account_of(address, entry, &path, faults);
+
+        let AllocAccount { account, code, .. } = read_account_fields(address, entry, &path, faults);
         if !code.is_empty() {
             diff.code.insert(account.code_hash, code);
         }
-        let slots = slots_of(entry, &path, faults);
+
+        let slots = read_storage(entry, &path, faults);
         if !slots.is_empty() {
             if account.nonce == 0 && !account.has_code() {
                 faults.add(format!("{path}.storage"), FieldFault::StorageAlone);
             }
             diff.storage.insert(key, slots);
         }
-        match supply.checked_add(account.balance) {
-            Some(sum) => supply = sum,
+
+        match total_supply.checked_add(account.balance) {
+            Some(sum) => total_supply = sum,
             None => faults.add(path, FieldFault::Supply),
         }
         diff.accounts.insert(key, Some(account));
     }
+
+    // Add the EIP-2935 history contract, unless the document has it.
     let history = history_account();
     diff.accounts
         .entry(account_key(&history.address))
@@ -126,39 +134,42 @@ pub(super) fn read(root: &Value, faults: &mut Faults) -> StateDiff {
 }
 
 /// Reads one account without its storage.
-fn account_of(
+fn read_account_fields(
     address: Address,
     entry: &Map<String, Value>,
     path: &str,
-    faults: &mut Faults,
+    faults: &mut FaultCollector,
 ) -> AllocAccount {
     let mut account = Account::default();
     let mut code = Bytes::new();
-    let at = |field: &str| format!("{path}.{field}");
-    let given = |field: &str| entry.get(field).filter(|value| !value.is_null());
-    match given("balance") {
-        None => faults.add(at("balance"), FieldFault::Missing),
+    let path_of = |field: &str| format!("{path}.{field}");
+    let non_null = |field: &str| entry.get(field).filter(|value| !value.is_null());
+
+    match non_null("balance") {
+        None => faults.add(path_of("balance"), FieldFault::Missing),
         Some(value) => {
-            let balance = faults.checked(&at("balance"), number_of(value));
+            let balance = faults.checked(&path_of("balance"), number_of(value));
             account.balance = balance.unwrap_or_default();
         }
     }
-    if let Some(value) = given("nonce") {
-        let nonce = faults.checked(&at("nonce"), u64_of(value));
+    if let Some(value) = non_null("nonce") {
+        let nonce = faults.checked(&path_of("nonce"), u64_of(value));
         account.nonce = nonce.unwrap_or_default();
     }
-    if let Some(value) = given("code") {
-        let read = faults.checked(&at("code"), bytes_of(value));
-        code = read.unwrap_or_default();
+    if let Some(value) = non_null("code") {
+        let parsed = faults.checked(&path_of("code"), bytes_of(value));
+        code = parsed.unwrap_or_default();
         if !code.is_empty() {
             account.code_hash = keccak256(&code);
         }
     }
+
+    // System addresses must hold the code that the protocol expects, or stay unused.
     if address == HISTORY_STORAGE_ADDRESS && account.code_hash != keccak256(&HISTORY_STORAGE_CODE) {
-        faults.add(at("code"), FieldFault::HistoryCode);
+        faults.add(path_of("code"), FieldFault::HistoryCode);
     }
     if address == PERMISSIONS_ADDRESS && code != permissions_code() {
-        faults.add(at("code"), FieldFault::PermissionsCode);
+        faults.add(path_of("code"), FieldFault::PermissionsCode);
     }
     if address == FORKS_ADDRESS {
         faults.add(path, FieldFault::Reserved);
@@ -171,7 +182,11 @@ fn account_of(
 }
 
 /// Reads the storage of one account.
-fn slots_of(entry: &Map<String, Value>, path: &str, faults: &mut Faults) -> BTreeMap<B256, U256> {
+fn read_storage(
+    entry: &Map<String, Value>,
+    path: &str,
+    faults: &mut FaultCollector,
+) -> BTreeMap<B256, U256> {
     let mut slots = BTreeMap::new();
     let Some(storage) = entry.get("storage").filter(|value| !value.is_null()) else {
         return slots;
@@ -180,12 +195,13 @@ fn slots_of(entry: &Map<String, Value>, path: &str, faults: &mut Faults) -> BTre
         faults.add(format!("{path}.storage"), FieldFault::NoObject);
         return slots;
     };
+
     for (name, value) in storage {
-        let place = format!("{path}.storage.{name}");
-        if let Some(Some((slot, value))) = faults.checked(&place, read_slot(name, value))
+        let slot_path = format!("{path}.storage.{name}");
+        if let Some(Some((slot, value))) = faults.checked(&slot_path, read_slot(name, value))
             && slots.insert(slot, value).is_some()
         {
-            faults.add_unless_legacy(place, FieldFault::Twice);
+            faults.add_unless_legacy(slot_path, FieldFault::Twice);
         }
     }
     slots

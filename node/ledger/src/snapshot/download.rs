@@ -1,4 +1,4 @@
-//! The joiner: chooses the next request, and keeps track of the verified answers.
+//! The client side of state sync: chooses the next request, and tracks the verified answers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,10 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{
     Key, MAX_CODES, Part, PartRequest, Prefix,
-    verify::{Expected, Found, PartCheck, PartError, VerifiedPart, expected, node_of},
+    verify::{
+        ExpectedNode, PartCheck, PartContents, PartError, VerifiedPart, expected_root,
+        parse_child_node,
+    },
 };
 use crate::state::{BUCKET_LEAVES, Branch, BranchKey, Child, StateDiff, branch_node};
 
@@ -22,42 +25,44 @@ pub struct Progress {
     pub accounts: u64,
     /// Slots that arrived.
     pub slots: u64,
-    /// Share of the trie of accounts that is complete, in parts of 2^32: keys are hashes, so that this is the share
-    /// of the accounts as well.
+    /// The completed share of the account trie, in units of 2^-32. Keys are hashes and thus evenly
+    /// spread, so this is also the share of the accounts.
     pub share: u64,
 }
 
 impl Progress {
-    /// All of [`Progress::share`].
+    /// The value of [`Progress::share`] when the account trie is complete.
     pub const WHOLE: u64 = 1 << 32;
 }
 
-/// A branch node above parts.
+/// A branch node that a peer sent because the subtrie below it was too large for one part.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-struct Upper {
+struct UpperBranch {
     /// The prefix that was asked for.
     prefix: Prefix,
     children: Vec<(u8, Vec<u8>)>,
 }
 
-/// Account of a storage trie, `None` for the trie of accounts, and a path in it.
+/// A position in a trie: the account that owns the storage trie (`None` for the account trie), and
+/// a path.
 type TriePath = (Option<Key>, Prefix);
 
 /// A download of the state with one root.
 ///
-/// Memory: a part waiting takes about 100 bytes. Parts are asked for depth first, so that some hundred wait for each level of the
-/// trie of accounts, and those of the large contracts that were met.
+/// A queued request takes about 100 bytes of memory. Parts are requested depth first, so the queue
+/// holds a few hundred for each level of the account trie, plus those of the large contracts found
+/// so far.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Download {
-    /// Parts to ask for; the last one is next.
-    waiting: Vec<(PartRequest, Expected)>,
-    /// Parts that were asked for.
-    asked: BTreeMap<PartRequest, Expected>,
-    /// Codes to ask for.
-    codes: BTreeSet<Key>,
-    uppers: BTreeMap<TriePath, Upper>,
-    /// Leaves of the parts below an upper branch.
-    leaves: BTreeMap<TriePath, u64>,
+    /// The requests to send, as a stack, each with the node that its answer must hash to.
+    queued_requests: Vec<(PartRequest, ExpectedNode)>,
+    /// The requests that were sent, and have no accepted answer yet.
+    open_requests: BTreeMap<PartRequest, ExpectedNode>,
+    /// The hashes of the codes to request.
+    queued_code_hashes: BTreeSet<Key>,
+    upper_branches: BTreeMap<TriePath, UpperBranch>,
+    /// The number of leaves in each part below an upper branch.
+    leaf_counts: BTreeMap<TriePath, u64>,
     progress: Progress,
 }
 
@@ -65,18 +70,21 @@ impl Download {
     /// Starts a download with the part at the root.
     pub fn new(state_root: B256) -> Self {
         let mut download = Self {
-            waiting: Vec::new(),
-            asked: BTreeMap::new(),
-            codes: BTreeSet::new(),
-            uppers: BTreeMap::new(),
-            leaves: BTreeMap::new(),
+            queued_requests: Vec::new(),
+            open_requests: BTreeMap::new(),
+            queued_code_hashes: BTreeSet::new(),
+            upper_branches: BTreeMap::new(),
+            leaf_counts: BTreeMap::new(),
             progress: Progress::default(),
         };
+
         if state_root == EMPTY_ROOT_HASH {
             download.progress.share = Progress::WHOLE;
         } else {
             let root = PartRequest::Accounts(Prefix::default());
-            download.waiting.push((root, expected(state_root)));
+            download
+                .queued_requests
+                .push((root, expected_root(state_root)));
         }
         download
     }
@@ -86,50 +94,63 @@ impl Download {
         self.progress
     }
 
-    /// The next request to send; it is answered by [`Download::take`], or given back by [`Download::give_back`].
+    /// Returns the next request to send. Pass its answer to [`Download::take`], or requeue it with
+    /// [`Download::give_back`].
     pub fn next_request(&mut self) -> Option<PartRequest> {
-        let (request, expected) = if self.codes.len() >= MAX_CODES || self.waiting.is_empty() {
-            let hashes: Vec<Key> = self.codes.iter().take(MAX_CODES).copied().collect();
+        // Code is requested in full batches, or when nothing else is queued.
+        let is_code_next =
+            self.queued_code_hashes.len() >= MAX_CODES || self.queued_requests.is_empty();
+        let (request, expected) = if is_code_next {
+            let hashes: Vec<Key> = self
+                .queued_code_hashes
+                .iter()
+                .take(MAX_CODES)
+                .copied()
+                .collect();
             if hashes.is_empty() {
                 return None;
             }
-            self.codes.retain(|hash| !hashes.contains(hash));
+            self.queued_code_hashes
+                .retain(|hash| !hashes.contains(hash));
             (PartRequest::Code(hashes), Vec::new())
         } else {
-            self.waiting.pop()?
+            self.queued_requests.pop()?
         };
-        self.asked.insert(request.clone(), expected);
+
+        self.open_requests.insert(request.clone(), expected);
         Some(request)
     }
 
-    /// Queues a request again that got no valid answer.
+    /// Requeues a request that got no valid answer.
     pub fn give_back(&mut self, request: PartRequest) {
-        let Some(expected) = self.asked.remove(&request) else {
+        let Some(expected) = self.open_requests.remove(&request) else {
             return;
         };
         match request {
-            PartRequest::Code(hashes) => self.codes.extend(hashes),
-            request => self.waiting.push((request, expected)),
+            PartRequest::Code(hashes) => self.queued_code_hashes.extend(hashes),
+            request => self.queued_requests.push((request, expected)),
         }
     }
 
     /// Queues all open requests again: after a restart their answers are lost.
     pub fn restart(&mut self) {
-        for (request, _) in self.asked.clone() {
+        for (request, _) in self.open_requests.clone() {
             self.give_back(request);
         }
     }
 
-    /// Returns whether all has arrived but the upper branches ([`Download::finish`]).
+    /// Returns whether all parts have arrived, so that only [`Download::finish`] remains.
     pub fn is_complete(&self) -> bool {
-        self.waiting.is_empty() && self.asked.is_empty() && self.codes.is_empty()
+        self.queued_requests.is_empty()
+            && self.open_requests.is_empty()
+            && self.queued_code_hashes.is_empty()
     }
 
     /// Returns the check for the answer to a request; `None` if the request is not open.
     pub fn check(&self, request: &PartRequest) -> Option<PartCheck> {
         Some(PartCheck {
             request: request.clone(),
-            expected: self.asked.get(request)?.clone(),
+            expected: self.open_requests.get(request)?.clone(),
         })
     }
 
@@ -149,59 +170,70 @@ impl Download {
         }
     }
 
-    /// Ends the request of a verified part, in any order, and returns what is to be written to the store: nothing if the
-    /// request is not open. `has_code` says whether the store has a code already.
+    /// Closes the request of a verified part, and returns the diff to write to the store. The diff
+    /// is empty if the request is not open. Parts may be accepted in any order. `has_code` says
+    /// whether the store already has a code.
     pub fn accept(&mut self, part: VerifiedPart, has_code: &dyn Fn(&B256) -> bool) -> StateDiff {
-        let VerifiedPart { check, diff, found } = part;
+        let VerifiedPart {
+            check,
+            diff,
+            contents,
+        } = part;
         // A part that was verified for another state root proves nothing here.
-        if self.asked.get(&check.request) != Some(&check.expected) {
+        if self.open_requests.get(&check.request) != Some(&check.expected) {
             return StateDiff::default();
         }
-        self.asked.remove(&check.request);
-        match found {
-            Found::Accounts { prefix, taken } => {
-                for (account, root) in taken.without_slots {
+        self.open_requests.remove(&check.request);
+
+        match contents {
+            PartContents::Accounts { prefix, summary } => {
+                for (account, root) in summary.missing_storage {
                     let prefix = Prefix::default();
                     let request = PartRequest::Slots { account, prefix };
-                    self.waiting.push((request, root));
+                    self.queued_requests.push((request, root));
                 }
-                let codes = taken.codes.into_iter();
-                self.codes
-                    .extend(codes.filter(|hash| !has_code(&B256::from(*hash))));
+
+                let missing_codes = summary
+                    .code_hashes
+                    .into_iter()
+                    .filter(|hash| !has_code(&B256::from(*hash)));
+                self.queued_code_hashes.extend(missing_codes);
+
                 let leaves = diff.accounts.len() as u64;
                 self.progress.accounts += leaves;
-                self.progress.slots += taken.slots;
+                self.progress.slots += summary.slot_count;
                 self.progress.share += Progress::WHOLE >> (4 * prefix.0.len()).min(63);
-                self.count(None, &prefix, leaves);
+                self.record_leaf_count(None, &prefix, leaves);
             }
-            Found::Slots {
+            PartContents::Slots {
                 account,
                 prefix,
                 leaves,
             } => {
                 self.progress.slots += leaves;
-                self.count(Some(account), &prefix, leaves);
+                self.record_leaf_count(Some(account), &prefix, leaves);
             }
-            Found::Code { missing } => self.codes.extend(missing),
-            Found::Branch {
+            PartContents::Code { missing } => self.queued_code_hashes.extend(missing),
+            PartContents::Branch {
                 account,
                 prefix,
                 path,
                 children,
-            } => self.split(account, prefix, path, children),
+            } => self.queue_children(account, prefix, path, children),
         }
         diff
     }
 
-    /// Remembers the leaves of a part for the branch above it.
-    fn count(&mut self, account: Option<Key>, prefix: &Prefix, leaves: u64) {
+    /// Records the number of leaves in a part, which the branch above it needs.
+    fn record_leaf_count(&mut self, account: Option<Key>, prefix: &Prefix, leaves: u64) {
         if !prefix.0.is_empty() {
-            self.leaves.insert((account, prefix.clone()), leaves);
+            self.leaf_counts.insert((account, prefix.clone()), leaves);
         }
     }
 
-    /// Asks for what lies below a branch node.
-    fn split(
+    /// Queues a request for each child of a branch node, and keeps the node for
+    /// [`Download::finish`].
+    fn queue_children(
         &mut self,
         account: Option<Key>,
         prefix: Prefix,
@@ -209,11 +241,14 @@ impl Download {
         children: Vec<(u8, Vec<u8>)>,
     ) {
         if account.is_none() {
-            // What lies beside the path is empty, and complete.
+            // Keys that have the prefix but lie under none of the children do not exist, so their
+            // share is complete.
             let share = |length: usize| Progress::WHOLE >> (4 * length).min(63);
-            let below = share(path.0.len() + 1) * children.len() as u64;
-            self.progress.share += share(prefix.0.len()) - below;
+            let share_of_children = share(path.0.len() + 1) * children.len() as u64;
+            self.progress.share += share(prefix.0.len()) - share_of_children;
         }
+
+        // The queue is a stack, so push in reverse to request the children in ascending order.
         for (nibble, node) in children.iter().rev() {
             let mut below = path.clone();
             below.0.push(*nibble);
@@ -224,10 +259,10 @@ impl Download {
                     prefix: below,
                 },
             };
-            self.waiting.push((request, node.clone()));
+            self.queued_requests.push((request, node.clone()));
         }
-        self.uppers
-            .insert((account, path), Upper { prefix, children });
+        self.upper_branches
+            .insert((account, path), UpperBranch { prefix, children });
     }
 
     /// Returns the upper branches, once everything has arrived.
@@ -236,32 +271,41 @@ impl Download {
     /// When something is missing: see [`Download::is_complete`].
     pub fn finish(mut self) -> StateDiff {
         assert!(self.is_complete(), "parts of the state are missing");
+
         let mut diff = StateDiff::default();
-        let mut uppers: Vec<(TriePath, Upper)> = self.uppers.into_iter().collect();
-        // Longest paths first: a branch needs the leaves of those below it.
-        uppers.sort_unstable_by_key(|((_, path), _)| std::cmp::Reverse(path.0.len()));
-        for ((account, path), upper) in uppers {
+        let mut upper_branches: Vec<(TriePath, UpperBranch)> =
+            self.upper_branches.into_iter().collect();
+        // Go from the longest paths up, because a branch needs the leaf counts of the branches
+        // below it.
+        upper_branches.sort_unstable_by_key(|((_, path), _)| std::cmp::Reverse(path.0.len()));
+        for ((account, path), upper) in upper_branches {
             let children: Vec<(u8, Child)> = upper
                 .children
                 .iter()
                 .map(|(nibble, node)| {
                     let mut below = path.clone();
                     below.0.push(*nibble);
-                    let leaves = self.leaves.get(&(account, below));
+                    let leaves = self.leaf_counts.get(&(account, below));
                     let leaves = *leaves.expect("every part below a branch has arrived");
-                    let node = node_of(node).expect("the nodes were checked when they arrived");
+                    let node =
+                        parse_child_node(node).expect("the nodes were checked when they arrived");
                     (*nibble, Child { leaves, node })
                 })
                 .collect();
+
             let leaves: u64 = children.iter().map(|(_, child)| child.leaves).sum();
             let nodes: Vec<(u8, RlpNode)> = children
                 .iter()
                 .map(|(nibble, child)| (*nibble, child.node.clone()))
                 .collect();
-            self.leaves.insert((account, upper.prefix.clone()), leaves);
+            self.leaf_counts
+                .insert((account, upper.prefix.clone()), leaves);
+
+            // No branch is stored over a subtrie that is small enough to be a bucket.
             if leaves <= BUCKET_LEAVES {
                 continue;
             }
+
             let path = path
                 .nibbles()
                 .expect("paths were checked when they arrived");
@@ -271,6 +315,7 @@ impl Download {
                 diff.branches.insert(key, Some(Arc::new(branch)));
             };
             store(path, Branch::new(children));
+
             // Prefixes between the one asked for and the branch node have one child each.
             for length in upper.prefix.0.len()..path.len() {
                 let node = branch_node(&path, &nodes, length + 1);

@@ -1,4 +1,4 @@
-//! Answers of a node that has the state.
+//! The server side of state sync: answers requests for parts of the state.
 
 use alloy_primitives::B256;
 use alloy_trie::{EMPTY_ROOT_HASH, Nibbles};
@@ -9,7 +9,7 @@ use crate::state::{BranchKey, FIRST_KEY, FlatState, LAST_KEY, StateError, range_
 /// Approximate size of a slot in an answer, bytes.
 const SLOT_BYTES: usize = 48;
 
-/// Returns what `request` asks for, or `None` if no state can have that.
+/// Returns the requested part, or `None` if the request is invalid or names unknown code.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -26,9 +26,11 @@ pub fn read_part(
     let Some(prefix) = prefix.nibbles() else {
         return Ok(None);
     };
+
     if let Some(part) = branch_below(state, account, prefix, limits.leaves)? {
         return Ok(Some(part));
     }
+
     let (first, last) = range_of(&prefix);
     Ok(Some(match account {
         Some(account) => Part::Slots(read_slots(state, &account, first, last)?),
@@ -36,20 +38,22 @@ pub fn read_part(
     }))
 }
 
-/// The first branch node at or below a prefix with more than `leaves` leaves.
+/// Returns the first branch node at or below a prefix, if the prefix has more than `max_leaves`
+/// leaves.
 fn branch_below(
     state: &dyn FlatState,
     account: Option<B256>,
     mut prefix: Nibbles,
-    leaves: u64,
+    max_leaves: u64,
 ) -> Result<Option<Part>, StateError> {
     loop {
         let Some(branch) = state.branch(&BranchKey { account, prefix })? else {
             return Ok(None);
         };
-        if branch.leaves() <= leaves {
+        if branch.leaves() <= max_leaves {
             return Ok(None);
         }
+
         let mut children = branch.children();
         if children.len() > 1 {
             let node = |(nibble, child): (u8, &crate::state::Child)| (nibble, child.node.to_vec());
@@ -58,6 +62,8 @@ fn branch_below(
                 children: children.map(node).collect(),
             }));
         }
+
+        // A stored branch with one child is part of an extension node, so keep descending.
         let Some((nibble, _)) = children.next() else {
             return Ok(None);
         };
@@ -65,6 +71,7 @@ fn branch_below(
     }
 }
 
+/// Reads the accounts from `first` to `last`, each with its whole storage if that still fits.
 fn read_accounts(
     state: &dyn FlatState,
     first: B256,
@@ -84,21 +91,23 @@ fn read_accounts(
             slots: (!has_storage).then(Vec::new),
         });
     })?;
-    let mut room = limits.storage_bytes / SLOT_BYTES;
-    for (place, account) in with_storage {
+
+    let mut remaining_slots = limits.storage_bytes / SLOT_BYTES;
+    for (index, account) in with_storage {
         let prefix = Nibbles::new();
         let root = BranchKey {
             account: Some(account),
             prefix,
         };
-        // Without a branch there are a few slots only.
-        let slots = state.branch(&root)?.map_or(0, |branch| branch.leaves());
-        if slots > room as u64 || room == 0 {
+        // A storage trie without a stored root branch has only a few slots.
+        let slot_count = state.branch(&root)?.map_or(0, |branch| branch.leaves());
+        if slot_count > remaining_slots as u64 || remaining_slots == 0 {
             continue;
         }
+
         let slots = read_slots(state, &account, FIRST_KEY, LAST_KEY)?;
-        room = room.saturating_sub(slots.len());
-        accounts[place].slots = Some(slots);
+        remaining_slots = remaining_slots.saturating_sub(slots.len());
+        accounts[index].slots = Some(slots);
     }
     Ok(accounts)
 }
@@ -116,22 +125,24 @@ fn read_slots(
     Ok(slots)
 }
 
-/// Reads codes until they have so many bytes, and one at least.
+/// Reads as many of the codes as fit into `max_bytes`, but at least one.
 fn read_codes(
     state: &dyn FlatState,
     hashes: &[[u8; 32]],
-    most_bytes: usize,
+    max_bytes: usize,
 ) -> Result<Option<Part>, StateError> {
     if hashes.is_empty() || hashes.len() > MAX_CODES {
         return Ok(None);
     }
-    let (mut codes, mut bytes) = (Vec::with_capacity(hashes.len()), 0);
+
+    let mut codes = Vec::with_capacity(hashes.len());
+    let mut bytes = 0;
     for hash in hashes {
         let Some(code) = state.code(&B256::from(*hash))? else {
             return Ok(None);
         };
         bytes += code.len();
-        if bytes > most_bytes && !codes.is_empty() {
+        if bytes > max_bytes && !codes.is_empty() {
             break;
         }
         codes.push(code.to_vec());

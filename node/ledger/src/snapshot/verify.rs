@@ -1,4 +1,5 @@
-//! Verifies the answers of a peer. A part needs only the node above it, so any number can be verified side by side.
+//! Verifies the answers of a peer. A part depends only on its parent node, so parts can be verified
+//! in parallel.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
 use super::{AccountPart, Key, Part, PartRequest, Prefix, SlotPart};
 use crate::state::{Account, BranchKey, StateDiff, branch_node, built_node};
 
-/// Why an answer is not used: the fault of the peer that gave it, unless it has another state.
+/// Why an answer is rejected. The peer that gave it is at fault, unless that peer has a different
+/// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartError {
     /// The answer is of another kind than the request.
@@ -23,13 +25,13 @@ pub enum PartError {
 }
 
 /// A node that a part must hash to, as it appears in the branch node above.
-pub(super) type Expected = Vec<u8>;
+pub(super) type ExpectedNode = Vec<u8>;
 
 /// An open request of a [`Download`](super::Download), with what its answer must hash to.
 #[derive(Clone, Debug)]
 pub struct PartCheck {
     pub(super) request: PartRequest,
-    pub(super) expected: Expected,
+    pub(super) expected: ExpectedNode,
 }
 
 /// An answer that has passed its check, for [`Download::accept`](super::Download::accept).
@@ -37,21 +39,24 @@ pub struct PartCheck {
 pub struct VerifiedPart {
     pub(super) check: PartCheck,
     pub(super) diff: StateDiff,
-    pub(super) found: Found,
+    pub(super) contents: PartContents,
 }
 
 /// What an answer means for the rest of the download.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum PartContents {
     /// All accounts below a prefix.
-    Accounts { prefix: Prefix, taken: Taken },
+    Accounts {
+        prefix: Prefix,
+        summary: AccountsSummary,
+    },
     /// All slots below a prefix.
     Slots {
         account: Key,
         prefix: Prefix,
         leaves: u64,
     },
-    /// Codes, without those that would have been too much for one answer.
+    /// Codes. `missing` lists the requested hashes that did not fit into the answer.
     Code { missing: Vec<Key> },
     /// The first branch node at or below a prefix.
     Branch {
@@ -73,32 +78,34 @@ impl PartCheck {
     /// # Errors
     /// When the answer is wrong.
     pub fn verify(self, part: Part) -> Result<VerifiedPart, PartError> {
-        let (mut diff, expected) = (StateDiff::default(), &self.expected);
+        let mut diff = StateDiff::default();
+        let expected = &self.expected;
         let branch = |account, prefix: Prefix, path: Prefix, children: Vec<(u8, Vec<u8>)>| {
-            check_branch(&prefix, expected, &path, &children).map(|()| Found::Branch {
+            check_branch(&prefix, expected, &path, &children).map(|()| PartContents::Branch {
                 account,
                 prefix,
                 path,
                 children,
             })
         };
-        let found = match (self.request.clone(), part) {
+
+        let contents = match (self.request.clone(), part) {
             (PartRequest::Accounts(prefix), Part::Accounts(accounts)) => {
                 let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
-                let taken = take_accounts(&nibbles, expected, accounts, &mut diff)?;
-                Found::Accounts { prefix, taken }
+                let summary = verify_accounts(&nibbles, expected, accounts, &mut diff)?;
+                PartContents::Accounts { prefix, summary }
             }
             (PartRequest::Slots { account, prefix }, Part::Slots(slots)) => {
                 let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
-                let leaves = take_slots(account.into(), &nibbles, expected, slots, &mut diff)?;
-                Found::Slots {
+                let leaves = verify_slots(account.into(), &nibbles, expected, slots, &mut diff)?;
+                PartContents::Slots {
                     account,
                     prefix,
                     leaves,
                 }
             }
-            (PartRequest::Code(hashes), Part::Code(codes)) => Found::Code {
-                missing: take_codes(&hashes, codes, &mut diff)?,
+            (PartRequest::Code(hashes), Part::Code(codes)) => PartContents::Code {
+                missing: verify_codes(&hashes, codes, &mut diff)?,
             },
             (PartRequest::Accounts(prefix), Part::Branch { path, children }) => {
                 branch(None, prefix, path, children)?
@@ -108,24 +115,27 @@ impl PartCheck {
             }
             _ => return Err(PartError::Kind),
         };
+
         Ok(VerifiedPart {
             check: self,
             diff,
-            found,
+            contents,
         })
     }
 }
 
-pub(super) fn expected(root: B256) -> Expected {
+/// Returns the node that a whole trie with this root must hash to.
+pub(super) fn expected_root(root: B256) -> ExpectedNode {
     RlpNode::word_rlp(&root).to_vec()
 }
 
-/// A node as it appears in a branch node: a hash, or the encoding of a shorter one. The hash of a branch covers only the
-/// concatenation of its children, so each must be exactly one such item.
-pub(super) fn node_of(bytes: &[u8]) -> Option<RlpNode> {
+/// Parses a child reference of a branch node: a hash, or the encoding of a node shorter than a
+/// hash. The hash of a branch covers only the concatenation of its children, so each child must be
+/// exactly one such item.
+pub(super) fn parse_child_node(bytes: &[u8]) -> Option<RlpNode> {
     let (first, payload) = bytes.split_first()?;
     let length = match first {
-        // RLP: a string of 32 bytes, or a list of fewer in all.
+        // An RLP string of 32 bytes, or an RLP list that is shorter than 32 bytes in total.
         0xa0 => 32,
         0xc0..0xdf => first - 0xc0,
         _ => return None,
@@ -133,82 +143,90 @@ pub(super) fn node_of(bytes: &[u8]) -> Option<RlpNode> {
     RlpNode::from_raw(bytes).filter(|_| payload.len() == usize::from(length))
 }
 
-/// Accounts that were taken.
+/// What the download needs to know about the verified accounts of a part.
 #[derive(Debug, Default)]
-pub(super) struct Taken {
-    /// Accounts whose slots have to be asked for, and what these must hash to.
-    pub(super) without_slots: Vec<(Key, Expected)>,
-    pub(super) codes: BTreeSet<Key>,
-    pub(super) slots: u64,
+pub(super) struct AccountsSummary {
+    /// The accounts whose slots must be requested separately, each with its storage root.
+    pub(super) missing_storage: Vec<(Key, ExpectedNode)>,
+    pub(super) code_hashes: BTreeSet<Key>,
+    pub(super) slot_count: u64,
 }
 
-fn take_accounts(
+/// Verifies all accounts below a prefix, with the storage that came along, and adds them to `diff`.
+fn verify_accounts(
     prefix: &Nibbles,
-    expected: &Expected,
+    expected: &ExpectedNode,
     accounts: Vec<AccountPart>,
     diff: &mut StateDiff,
-) -> Result<Taken, PartError> {
-    let mut taken = Taken::default();
+) -> Result<AccountsSummary, PartError> {
+    let mut summary = AccountsSummary::default();
     let mut leaves = Vec::with_capacity(accounts.len());
     for part in accounts {
         let account = Account::decode(&part.account).map_err(|_| PartError::Malformed)?;
         if account.encode() != part.account {
             return Err(PartError::Malformed);
         }
+
         let key = B256::from(part.key);
         if account.has_code() {
-            taken.codes.insert(account.code_hash.0);
+            summary.code_hashes.insert(account.code_hash.0);
         }
+
         match part.slots {
             None if account.storage_root == EMPTY_ROOT_HASH => return Err(PartError::Malformed),
-            None => taken
-                .without_slots
-                .push((part.key, self::expected(account.storage_root))),
+            None => summary
+                .missing_storage
+                .push((part.key, expected_root(account.storage_root))),
             Some(slots) => {
-                let root = self::expected(account.storage_root);
-                taken.slots += take_slots(key, &Nibbles::new(), &root, slots, diff)?;
+                let root = expected_root(account.storage_root);
+                summary.slot_count += verify_slots(key, &Nibbles::new(), &root, slots, diff)?;
             }
         }
         leaves.push((key, account));
     }
-    build(None, prefix, expected, &leaves, diff)?;
+
+    verify_leaves(None, prefix, expected, &leaves, diff)?;
     diff.accounts = leaves.into_iter().map(|(k, v)| (k, Some(v))).collect();
-    Ok(taken)
+    Ok(summary)
 }
 
-fn take_slots(
+/// Verifies all slots of an account below a prefix, and adds them to `diff`. Returns their number.
+fn verify_slots(
     account: B256,
     prefix: &Nibbles,
-    expected: &Expected,
+    expected: &ExpectedNode,
     slots: Vec<SlotPart>,
     diff: &mut StateDiff,
 ) -> Result<u64, PartError> {
-    if slots.is_empty() && *expected == self::expected(EMPTY_ROOT_HASH) {
+    if slots.is_empty() && *expected == expected_root(EMPTY_ROOT_HASH) {
         return Ok(0);
     }
     let mut leaves = Vec::with_capacity(slots.len());
     for (key, bytes) in slots {
-        let shortest = bytes.len() <= 32 && bytes.first().is_some_and(|first| *first != 0);
-        if !shortest {
+        let is_canonical = bytes.len() <= 32 && bytes.first().is_some_and(|first| *first != 0);
+        if !is_canonical {
             return Err(PartError::Malformed);
         }
         leaves.push((B256::from(key), U256::from_be_slice(&bytes)));
     }
-    build(Some(account), prefix, expected, &leaves, diff)?;
-    let number = leaves.len() as u64;
+
+    verify_leaves(Some(account), prefix, expected, &leaves, diff)?;
+    let slot_count = leaves.len() as u64;
     let storage = diff.storage.entry(account).or_default();
     storage.extend(leaves);
-    Ok(number)
+    Ok(slot_count)
 }
 
-/// Checks the first codes of a request, and returns the hashes of the others.
-fn take_codes(
+/// Checks the codes against the first hashes of a request, and adds them to `diff`. Returns the
+/// remaining hashes.
+fn verify_codes(
     hashes: &[Key],
     codes: Vec<Vec<u8>>,
     diff: &mut StateDiff,
 ) -> Result<Vec<Key>, PartError> {
-    let rest = hashes.get(codes.len()..).filter(|_| !codes.is_empty());
-    let rest = rest.ok_or(PartError::Malformed)?;
+    let remaining_hashes = hashes.get(codes.len()..).filter(|_| !codes.is_empty());
+    let remaining_hashes = remaining_hashes.ok_or(PartError::Malformed)?;
+
     for (hash, code) in hashes.iter().zip(codes) {
         let hash = B256::from(*hash);
         if keccak256(&code) != hash {
@@ -216,22 +234,29 @@ fn take_codes(
         }
         diff.code.insert(hash, Bytes::from(code));
     }
-    Ok(rest.to_vec())
+    Ok(remaining_hashes.to_vec())
 }
 
 /// Checks all leaves below a prefix, and adds the branches over them to `diff`.
-fn build<V: crate::state::Value>(
+fn verify_leaves<V: crate::state::Value>(
     account: Option<B256>,
     prefix: &Nibbles,
-    expected: &Expected,
+    expected: &ExpectedNode,
     leaves: &[(B256, V)],
     diff: &mut StateDiff,
 ) -> Result<(), PartError> {
-    let inside = |(key, _): &(B256, V)| Nibbles::unpack(key).starts_with(prefix);
-    let ascending = leaves.windows(2).all(|pair| pair[0].0 < pair[1].0);
-    if !ascending || !leaves.first().into_iter().chain(leaves.last()).all(inside) {
+    // If the keys ascend, all of them have the prefix when the first and the last have it.
+    let has_prefix = |(key, _): &(B256, V)| Nibbles::unpack(key).starts_with(prefix);
+    let is_ascending = leaves.windows(2).all(|pair| pair[0].0 < pair[1].0);
+    let is_in_range = leaves
+        .first()
+        .into_iter()
+        .chain(leaves.last())
+        .all(has_prefix);
+    if !is_ascending || !is_in_range {
         return Err(PartError::Malformed);
     }
+
     let mut branches = Vec::new();
     let node = built_node(prefix, leaves, &mut |prefix, branch| {
         branches.push((BranchKey { account, prefix }, branch));
@@ -243,24 +268,29 @@ fn build<V: crate::state::Value>(
     Ok(())
 }
 
+/// Checks that the branch node at `path` is well formed, and hashes to the node expected at
+/// `prefix`.
 fn check_branch(
     prefix: &Prefix,
-    expected: &Expected,
+    expected: &ExpectedNode,
     path: &Prefix,
     children: &[(u8, Vec<u8>)],
 ) -> Result<(), PartError> {
     let prefix = prefix.nibbles().ok_or(PartError::Malformed)?;
     let path = path.nibbles().ok_or(PartError::Malformed)?;
-    let ascending = children.windows(2).all(|pair| pair[0].0 < pair[1].0);
-    let nibbles = children.len() > 1 && children.iter().all(|(nibble, _)| *nibble < 16);
-    if !path.starts_with(&prefix) || !ascending || !nibbles {
+
+    let is_ascending = children.windows(2).all(|pair| pair[0].0 < pair[1].0);
+    let has_valid_children = children.len() > 1 && children.iter().all(|(nibble, _)| *nibble < 16);
+    if !path.starts_with(&prefix) || !is_ascending || !has_valid_children {
         return Err(PartError::Malformed);
     }
+
     let nodes: Option<Vec<(u8, RlpNode)>> = children
         .iter()
-        .map(|(nibble, node)| Some((*nibble, node_of(node)?)))
+        .map(|(nibble, node)| Some((*nibble, parse_child_node(node)?)))
         .collect();
     let nodes = nodes.ok_or(PartError::Malformed)?;
+
     let node = branch_node(&path, &nodes, prefix.len());
     if node[..] != expected[..] {
         return Err(PartError::Hash);

@@ -1,17 +1,18 @@
-//! A whole state from its accounts and slots in the order of their keys, in parts that fit into memory.
+//! Builds a whole state from its accounts and slots in key order, in batches that fit into memory.
 
 use std::mem;
 
 use alloy_primitives::{B256, Bytes, U256};
 
-use super::{Account, BranchKey, StateDiff, trie::Ascending};
+use super::{Account, BranchKey, StateDiff, trie::StreamingTrie};
 
-/// Computes the root of a storage trie from slots in ascending order of their keys, and keeps none of them.
+/// Computes the root of a storage trie from slots in ascending order of their keys, and keeps none
+/// of them.
 #[derive(Default)]
-pub struct StorageRoot(Ascending<U256>);
+pub struct StorageRoot(StreamingTrie<U256>);
 
 impl StorageRoot {
-    /// Adds a slot; the value is not zero.
+    /// Adds a slot. The value must not be zero.
     pub fn push(&mut self, key: B256, value: U256) {
         self.0.push((key, value), &mut |_, _| {});
     }
@@ -22,9 +23,10 @@ impl StorageRoot {
     }
 }
 
-/// Computes a state root from accounts with their storage roots, in ascending order of their keys, and keeps none of them.
+/// Computes a state root from accounts with their storage roots, in ascending order of their keys,
+/// and keeps none of them.
 #[derive(Default)]
-pub struct AccountsRoot(Ascending<Account>);
+pub struct AccountsRoot(StreamingTrie<Account>);
 
 impl AccountsRoot {
     /// Adds an account.
@@ -38,29 +40,35 @@ impl AccountsRoot {
     }
 }
 
-/// Builds a state, such as that of a genesis with millions of accounts, of which only a part is in memory at a time.
+/// Builds a state, such as that of a genesis with millions of accounts, of which only a part is in
+/// memory at a time.
 ///
-/// Accounts come in ascending order of their keys, each followed by its slots in ascending order of theirs.
-/// [`update_root`](super::update_root) gives the same state and the same root where everything is in memory.
+/// Accounts come in ascending order of their keys, each followed by its slots in ascending order of
+/// theirs. [`update_root`](super::update_root) gives the same state and the same root where
+/// everything is in memory.
 #[derive(Default)]
 pub struct StateBuilder {
-    accounts: Ascending<Account>,
+    accounts: StreamingTrie<Account>,
     /// The last account, whose slots may still come.
-    open: Option<(B256, Account, Ascending<U256>)>,
+    current_account: Option<(B256, Account, StreamingTrie<U256>)>,
     diff: StateDiff,
 }
 
 impl StateBuilder {
     /// Adds an account. Its storage root follows from the slots that are added next.
     pub fn account(&mut self, key: B256, account: Account) {
-        self.close();
-        self.open = Some((key, account, Ascending::default()));
+        self.finish_account();
+        self.current_account = Some((key, account, StreamingTrie::default()));
     }
 
-    /// Adds a slot of the last account; the value is not zero.
+    /// Adds a slot of the last account. The value must not be zero.
     pub fn slot(&mut self, slot: B256, value: U256) {
-        let Self { open, diff, .. } = self;
-        let Some((key, _, storage)) = open else {
+        let Self {
+            current_account,
+            diff,
+            ..
+        } = self;
+        let Some((key, _, storage)) = current_account else {
             return;
         };
         let account = Some(*key);
@@ -82,7 +90,7 @@ impl StateBuilder {
 
     /// Returns the state root, and what was completed since the last call of [`Self::take`].
     pub fn finish(mut self) -> (B256, StateDiff) {
-        self.close();
+        self.finish_account();
         let Self {
             accounts, mut diff, ..
         } = self;
@@ -93,9 +101,9 @@ impl StateBuilder {
         (root, diff)
     }
 
-    /// Completes the last account.
-    fn close(&mut self) {
-        let Some((key, mut account, storage)) = self.open.take() else {
+    /// Completes the current account: computes its storage root, and adds it to the account trie.
+    fn finish_account(&mut self) {
+        let Some((key, mut account, storage)) = self.current_account.take() else {
             return;
         };
         let Self { accounts, diff, .. } = self;
@@ -103,6 +111,7 @@ impl StateBuilder {
             let account = Some(key);
             diff.branches.insert(BranchKey { account, prefix }, branch);
         });
+
         accounts.push((key, account), &mut |prefix, branch| {
             let account = None;
             diff.branches.insert(BranchKey { account, prefix }, branch);

@@ -16,7 +16,7 @@ pub struct MemoryState {
 }
 
 impl MemoryState {
-    /// The state that a difference makes of nothing.
+    /// Creates the state that results from applying `diff` to the empty state.
     pub fn from_diff(diff: &StateDiff) -> Self {
         let mut state = Self::default();
         state.apply(diff);
@@ -31,6 +31,7 @@ impl MemoryState {
                 None => self.accounts.remove(key),
             };
         }
+
         for (account, slots) in &diff.storage {
             let storage = self.storage.entry(*account).or_default();
             for (slot, value) in slots {
@@ -44,9 +45,11 @@ impl MemoryState {
                 self.storage.remove(account);
             }
         }
+
         for (hash, code) in &diff.code {
             self.code.insert(*hash, code.clone());
         }
+
         for (key, branch) in &diff.branches {
             match branch {
                 Some(branch) => self.branches.insert(*key, Arc::clone(branch)),

@@ -1,8 +1,9 @@
 //! State: accounts, storage and code, keyed by the Keccak-256 of address and slot as in the trie.
 //!
-//! State is flat: a store maps keys to accounts and slots. Beside them it keeps the upper nodes of the tries, from
-//! which [`update_root`] derives Ethereum's state root (see [`trie`]). Execution reads through [`FlatState`] and
-//! yields a [`StateDiff`]; nothing is written before a block is decided.
+//! State is flat: a store maps keys to accounts and slots. Beside them it keeps the upper nodes of
+//! the tries, from which [`update_root`] derives Ethereum's state root (see [`trie`]). Execution
+//! reads through [`FlatState`] and yields a [`StateDiff`]; nothing is written before a block is
+//! decided.
 
 mod builder;
 mod memory;
@@ -28,7 +29,7 @@ pub use root::{
 pub use trie::{BUCKET_LEAVES, Branch, BranchKey, Child};
 pub(crate) use trie::{Value, branch_node, built_node, range_of};
 
-/// The state could not be read. The store below failed, which is fatal.
+/// The state could not be read, because the underlying store failed. This is fatal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state cannot be read: {0}")]
 pub struct StateError(pub String);
@@ -43,7 +44,7 @@ pub const LAST_KEY: B256 = B256::repeat_byte(0xff);
 pub struct Account {
     /// Transactions sent from it, or contracts created by it.
     pub nonce: u64,
-    /// Wei.
+    /// The balance in wei.
     pub balance: U256,
     /// Keccak-256 of its code.
     pub code_hash: B256,
@@ -73,7 +74,8 @@ impl Account {
         self.code_hash != KECCAK_EMPTY
     }
 
-    /// The value in the state trie: RLP of nonce, balance, storage root, code hash.
+    /// Returns the account's value in the state trie: the RLP of nonce, balance, storage root and
+    /// code hash.
     pub fn trie_value(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode_trie_value(&mut out);
@@ -85,8 +87,8 @@ impl Account {
         self.encode_fields(&self.storage_root.0, &self.code_hash.0, out);
     }
 
-    /// A shorter form for a store: the hashes of empty code and empty storage are left out, as in
-    /// the snapshots of geth ("slim").
+    /// Encodes the account for a store. The hashes of empty code and empty storage are left out, as
+    /// in the "slim" format of geth's snapshots.
     pub fn encode(&self) -> Vec<u8> {
         let slim = |hash: &B256, empty| {
             if *hash == empty {
@@ -129,7 +131,8 @@ impl Account {
         let mut body = RlpHeader::decode_bytes(&mut rest, true).map_err(|e| error(&e))?;
         let nonce = u64::decode(&mut body).map_err(|e| error(&e))?;
         let balance = U256::decode(&mut body).map_err(|e| error(&e))?;
-        let mut hash = |empty| {
+
+        let mut read_hash = |empty| {
             let bytes = RlpHeader::decode_bytes(&mut body, false).map_err(|e| error(&e))?;
             match bytes.len() {
                 0 => Ok(empty),
@@ -137,8 +140,9 @@ impl Account {
                 n => Err(error(&format!("a hash of {n} bytes"))),
             }
         };
-        let storage_root = hash(EMPTY_ROOT_HASH)?;
-        let code_hash = hash(KECCAK_EMPTY)?;
+        let storage_root = read_hash(EMPTY_ROOT_HASH)?;
+        let code_hash = read_hash(KECCAK_EMPTY)?;
+
         if body.is_empty() && rest.is_empty() {
             Ok(Self {
                 nonce,
@@ -152,29 +156,29 @@ impl Account {
     }
 }
 
-/// Key of an account.
+/// Returns the key of an account in the state trie.
 pub fn account_key(address: &Address) -> B256 {
     keccak256(address)
 }
 
-/// Key of a storage slot.
+/// Returns the key of a slot in a storage trie.
 pub fn slot_key(slot: &U256) -> B256 {
     keccak256(slot.to_be_bytes::<32>())
 }
 
-/// Branches of the tries by position; `None` where there is none.
+/// Branches of the tries by position. `None` means that no branch is stored there.
 pub type Branches = BTreeMap<BranchKey, Option<Arc<Branch>>>;
 
 /// The changes of a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateDiff {
-    /// Accounts after the block, by key; `None` is a removed one.
+    /// Accounts after the block, by key; `None` means removed.
     pub accounts: BTreeMap<B256, Option<Account>>,
-    /// Slots after the block, by account and key; zero is a removed one.
+    /// Slots after the block, by account and key; zero means removed.
     pub storage: BTreeMap<B256, BTreeMap<B256, U256>>,
     /// New code by hash. Code is never removed.
     pub code: BTreeMap<B256, Bytes>,
-    /// Branches of the tries after the block; `None` is a removed one. [`update_root`] fills them in.
+    /// Branches of the tries after the block; `None` means removed. [`update_root`] fills them in.
     pub branches: Branches,
 }
 
@@ -184,7 +188,7 @@ impl StateDiff {
         self.accounts.is_empty() && self.storage.is_empty() && self.code.is_empty()
     }
 
-    /// The difference that takes this one back, given the state before it. Code stays.
+    /// Returns the diff that undoes this one, given the state before it. New code is not removed.
     ///
     /// # Errors
     /// When `before` cannot be read.
@@ -210,25 +214,25 @@ impl StateDiff {
 /// The state at one block. Implemented by the store, by [`MemoryState`], and by [`Overlay`] for a
 /// state with a difference on top.
 pub trait FlatState: Send + Sync {
-    /// The account with this key.
+    /// Returns the account with this key.
     ///
     /// # Errors
     /// When the store fails, as with every method here.
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError>;
 
-    /// A storage slot; zero when it was never set.
+    /// Returns the value of a storage slot, or zero if it was never set.
     ///
     /// # Errors
     /// When the store fails.
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError>;
 
-    /// The code with this hash.
+    /// Returns the code with this hash.
     ///
     /// # Errors
     /// When the store fails.
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError>;
 
-    /// All accounts with keys from `lo` to `hi`, both inclusive, in ascending order.
+    /// Calls `f` for each account with a key in `lo..=hi`, in ascending order.
     ///
     /// # Errors
     /// When the store fails.
@@ -239,8 +243,7 @@ pub trait FlatState: Send + Sync {
         f: &mut dyn FnMut(B256, &Account),
     ) -> Result<(), StateError>;
 
-    /// All non-zero slots of an account with keys from `lo` to `hi`, both inclusive, in ascending
-    /// order.
+    /// Calls `f` for each non-zero slot of an account with a key in `lo..=hi`, in ascending order.
     ///
     /// # Errors
     /// When the store fails.
@@ -252,7 +255,7 @@ pub trait FlatState: Send + Sync {
         f: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError>;
 
-    /// A branch of a trie.
+    /// Returns the stored branch at this position of a trie.
     ///
     /// # Errors
     /// When the store fails.

@@ -6,7 +6,7 @@ use alloy_primitives::{B256, Bytes, U256};
 
 use super::{Account, Branch, BranchKey, FlatState, StateDiff, StateError};
 
-/// The state after a difference that is not applied: `base` seen through `diff`.
+/// A view of `base` as if `diff` were applied to it.
 #[derive(Clone, Copy)]
 pub struct Overlay<'a> {
     base: &'a dyn FlatState,
@@ -20,36 +20,39 @@ impl<'a> Overlay<'a> {
     }
 }
 
-/// Merges two ascending sequences of keys: `scan` yields what is below, `changes` what lies over
-/// it. A change hides the entry below; `emit` gets one whenever `T` says that there is something.
+/// Merges `changes` over the base entries that `scan` yields, and passes the result to `emit` in
+/// ascending key order. A change hides the base entry with the same key. `new_value` returns the
+/// value that a change sets, or `None` if the change is a removal.
 fn merge<V: Copy, T: Copy>(
     changes: &BTreeMap<B256, T>,
     (lo, hi): (B256, B256),
-    present: impl Fn(T) -> Option<V>,
+    new_value: impl Fn(T) -> Option<V>,
     scan: impl FnOnce(&mut dyn FnMut(B256, V)) -> Result<(), StateError>,
     emit: &mut dyn FnMut(B256, V),
 ) -> Result<(), StateError> {
     if lo > hi {
         return Ok(());
     }
-    let mut above = changes.range(lo..=hi).peekable();
-    scan(&mut |key, below| {
-        while let Some((changed, value)) = above.next_if(|(changed, _)| **changed < key) {
-            if let Some(value) = present(*value) {
+
+    let mut pending_changes = changes.range(lo..=hi).peekable();
+    scan(&mut |key, base_value| {
+        while let Some((changed, value)) = pending_changes.next_if(|(changed, _)| **changed < key) {
+            if let Some(value) = new_value(*value) {
                 emit(*changed, value);
             }
         }
-        match above.next_if(|(changed, _)| **changed == key) {
+        match pending_changes.next_if(|(changed, _)| **changed == key) {
             Some((_, value)) => {
-                if let Some(value) = present(*value) {
+                if let Some(value) = new_value(*value) {
                     emit(key, value);
                 }
             }
-            None => emit(key, below),
+            None => emit(key, base_value),
         }
     })?;
-    for (changed, value) in above {
-        if let Some(value) = present(*value) {
+
+    for (changed, value) in pending_changes {
+        if let Some(value) = new_value(*value) {
             emit(*changed, value);
         }
     }
@@ -89,9 +92,9 @@ impl FlatState for Overlay<'_> {
             &self.diff.accounts,
             (lo, hi),
             |account| account,
-            |each| {
+            |visit| {
                 self.base
-                    .accounts_from(lo, hi, &mut |key, account| each(key, *account))
+                    .accounts_from(lo, hi, &mut |key, account| visit(key, *account))
             },
             &mut |key, account| f(key, &account),
         )
@@ -110,7 +113,7 @@ impl FlatState for Overlay<'_> {
                 changes,
                 (lo, hi),
                 |value: U256| (!value.is_zero()).then_some(value),
-                |each| self.base.storage_from(account, lo, hi, each),
+                |visit| self.base.storage_from(account, lo, hi, visit),
                 f,
             ),
         }

@@ -1,4 +1,4 @@
-//! Pages of a state: a few accounts or slots from a key on, however many there are.
+//! Pagination: reads a few accounts or slots from a given key on, however large the state is.
 
 use alloy_primitives::{B256, U256};
 use alloy_trie::Nibbles;
@@ -20,7 +20,7 @@ pub fn accounts_page(
     let mut read = |first, last, found: &mut Vec<_>| {
         state.accounts_from(first, last, &mut |key, account| found.push((key, *account)))
     };
-    page(leaves(state, None)?, start, count, &mut read)
+    page(leaf_count(state, None)?, start, count, &mut read)
 }
 
 /// Reads up to `count` slots of an account, beginning with the key `start`.
@@ -38,28 +38,31 @@ pub fn slots_page(
             found.push((slot, value));
         })
     };
-    page(leaves(state, Some(*account))?, start, count, &mut read)
+    page(leaf_count(state, Some(*account))?, start, count, &mut read)
 }
 
-/// Leaves of a trie; 0 where they are few.
-fn leaves(state: &dyn FlatState, account: Option<B256>) -> Result<u64, StateError> {
+/// Returns the number of leaves in a trie, or 0 if it is too small to have a stored branch.
+fn leaf_count(state: &dyn FlatState, account: Option<B256>) -> Result<u64, StateError> {
     let prefix = Nibbles::new();
     let root = state.branch(&BranchKey { account, prefix })?;
     Ok(root.map_or(0, |root| root.leaves()))
 }
 
 /// Reads the leaves from a first to a last key.
-type Read<'a, V> = dyn FnMut(B256, B256, &mut Vec<(B256, V)>) -> Result<(), StateError> + 'a;
+type ReadRange<'a, V> = dyn FnMut(B256, B256, &mut Vec<(B256, V)>) -> Result<(), StateError> + 'a;
 
+/// Reads consecutive key ranges until it has a full page and the key after it, or the keys end.
 fn page<V>(
-    leaves: u64,
+    leaf_count: u64,
     start: B256,
     count: usize,
-    read: &mut Read<'_, V>,
+    read: &mut ReadRange<'_, V>,
 ) -> Result<Page<V>, StateError> {
-    // Keys are hashes and lie evenly: a range of this width holds about twice as many as are wanted.
-    let wanted = (count as u64).saturating_add(1).saturating_mul(2);
-    let width = U256::MAX / U256::from((leaves / wanted).max(1));
+    // Keys are hashes and thus evenly spread, so a range of this width holds about twice as many
+    // leaves as are needed.
+    let leaves_per_range = (count as u64).saturating_add(1).saturating_mul(2);
+    let width = U256::MAX / U256::from((leaf_count / leaves_per_range).max(1));
+
     let mut found = Vec::new();
     let mut first = U256::from_be_bytes(start.0);
     loop {
@@ -70,6 +73,7 @@ fn page<V>(
         }
         first = last + U256::from(1);
     }
+
     let next = found.get(count).map(|(key, _)| *key);
     found.truncate(count);
     Ok((found, next))

@@ -1,4 +1,4 @@
-//! The state root after a block, proofs, and both from scratch.
+//! State roots, both incremental and from scratch, and Merkle proofs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,13 +9,13 @@ use axolotl_cores::Cores;
 use super::{
     Account, BUCKET_LEAVES, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff,
     StateError,
-    trie::{self, KEYS_PER_CORE, Leaf, LeafChange, Stored, Updated},
+    trie::{self, KEYS_PER_CORE, Leaf, LeafChange, StoredTrie, TrieUpdate},
 };
 
 /// The trie of accounts.
-struct Accounts<'a>(&'a dyn FlatState);
+struct AccountTrie<'a>(&'a dyn FlatState);
 
-impl Stored<Account> for Accounts<'_> {
+impl StoredTrie<Account> for AccountTrie<'_> {
     fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
         self.0.branch(&BranchKey {
             account: None,
@@ -33,12 +33,12 @@ impl Stored<Account> for Accounts<'_> {
 }
 
 /// The storage trie of an account.
-struct Storage<'a> {
+struct StorageTrie<'a> {
     state: &'a dyn FlatState,
     account: B256,
 }
 
-impl Stored<U256> for Storage<'_> {
+impl StoredTrie<U256> for StorageTrie<'_> {
     fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
         self.state.branch(&BranchKey {
             account: Some(self.account),
@@ -55,8 +55,8 @@ impl Stored<U256> for Storage<'_> {
     }
 }
 
-/// Returns the state root after `diff` on top of `base`, and completes `diff`: the storage roots of its accounts, and
-/// the branches of the tries that it changes.
+/// Returns the state root after `diff` on top of `base`, and completes `diff`: the storage roots of
+/// its accounts, and the branches of the tries that it changes.
 ///
 /// The cost grows with the number of changes, and with the logarithm of the state.
 ///
@@ -66,7 +66,8 @@ pub fn update_root(base: &dyn FlatState, diff: &mut StateDiff) -> Result<B256, S
     Ok(update_tries(base, diff, Cores::ONE)?.0)
 }
 
-/// Does what [`update_root`] does on several cores, and also returns the changed branches as they were before.
+/// Does what [`update_root`] does on several cores, and also returns the changed branches as they
+/// were before.
 ///
 /// # Errors
 /// See [`update_root`].
@@ -75,14 +76,19 @@ pub fn update_tries(
     diff: &mut StateDiff,
     cores: Cores,
 ) -> Result<(B256, Branches), StateError> {
-    let (mut after, mut replaced) = (Vec::new(), Vec::new());
-    let mut collect = |account, updated: Updated| {
+    let mut after = Vec::new();
+    let mut replaced = Vec::new();
+    // Records the changed branches of one trie, and returns its root.
+    let mut collect = |account, updated: TrieUpdate| {
         let key = |prefix| BranchKey { account, prefix };
-        let (new, old) = (updated.branches.into_iter(), updated.replaced.into_iter());
+        let new = updated.branches.into_iter();
+        let old = updated.replaced.into_iter();
         after.extend(new.map(|(prefix, branch)| (key(prefix), branch)));
         replaced.extend(old.map(|(prefix, branch)| (key(prefix), Some(branch))));
         updated.root
     };
+
+    // Update the storage tries first, because the accounts contain their roots.
     for (key, updated) in update_storage(base, &diff.storage, cores)? {
         let storage_root = collect(Some(key), updated);
         let account = match diff.accounts.get(&key) {
@@ -101,8 +107,11 @@ pub fn update_tries(
             None => return Err(StateError(format!("no account {key}, but storage of it"))),
         }
     }
+
     let changes: Vec<LeafChange<Account>> = diff.accounts.iter().map(|(k, v)| (*k, *v)).collect();
-    let root = collect(None, trie::update(&Accounts(base), &changes, cores)?);
+    let root = collect(None, trie::update(&AccountTrie(base), &changes, cores)?);
+
+    // A changed branch that replaced no stored branch did not exist before.
     let mut after = Branches::from_iter(after);
     let mut before: Branches = after.keys().map(|key| (*key, None)).collect();
     before.append(&mut Branches::from_iter(replaced));
@@ -110,25 +119,27 @@ pub fn update_tries(
     Ok((root, before))
 }
 
-/// Updates the storage tries: each large one on all cores, and the small ones side by side.
+/// Updates the storage tries. The small ones run in parallel on one core each, and then each large
+/// one gets all cores.
 fn update_storage(
     state: &dyn FlatState,
     storage: &BTreeMap<B256, BTreeMap<B256, U256>>,
     cores: Cores,
-) -> Result<Vec<(B256, Updated)>, StateError> {
+) -> Result<Vec<(B256, TrieUpdate)>, StateError> {
     let update = |&(&account, slots): &(&B256, &BTreeMap<B256, U256>), cores| {
         let value = |value: &U256| (!value.is_zero()).then_some(*value);
         let changes: Vec<LeafChange<U256>> =
             slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
-        let updated = trie::update(&Storage { state, account }, &changes, cores)?;
+        let updated = trie::update(&StorageTrie { state, account }, &changes, cores)?;
         Ok((account, updated))
     };
+
     let (small, large): (Vec<_>, Vec<_>) = storage
         .iter()
         .partition(|(_, slots)| cores.for_work(slots.len(), KEYS_PER_CORE) == Cores::ONE);
-    let keys = small.iter().map(|(_, slots)| slots.len()).sum();
+    let small_key_count = small.iter().map(|(_, slots)| slots.len()).sum();
     let small = cores
-        .for_work(keys, KEYS_PER_CORE)
+        .for_work(small_key_count, KEYS_PER_CORE)
         .map(&small, |trie| update(trie, Cores::ONE));
     let large = large.iter().map(|trie| update(trie, cores));
     small.into_iter().chain(large).collect()
@@ -139,7 +150,7 @@ fn update_storage(
 /// # Errors
 /// When the state cannot be read.
 pub fn stored_root(state: &dyn FlatState) -> Result<B256, StateError> {
-    Ok(trie::update(&Accounts(state), &[], Cores::ONE)?.root)
+    Ok(trie::update(&AccountTrie(state), &[], Cores::ONE)?.root)
 }
 
 /// Returns the nodes on the way from the state root to an account, the root first.
@@ -147,7 +158,7 @@ pub fn stored_root(state: &dyn FlatState) -> Result<B256, StateError> {
 /// # Errors
 /// When the state cannot be read.
 pub fn prove_account(state: &dyn FlatState, account: &B256) -> Result<Vec<Bytes>, StateError> {
-    trie::prove(&Accounts(state), account)
+    trie::prove(&AccountTrie(state), account)
 }
 
 /// Returns the nodes on the way from an account's storage root to a slot, the root first.
@@ -160,15 +171,15 @@ pub fn prove_slot(
     slot: &B256,
 ) -> Result<Vec<Bytes>, StateError> {
     let account = *account;
-    trie::prove(&Storage { state, account }, slot)
+    trie::prove(&StorageTrie { state, account }, slot)
 }
 
-/// The value of a slot in its trie.
+/// Returns the value of a slot as its trie encodes it.
 fn slot_value(value: U256) -> Vec<u8> {
     alloy_rlp::encode_fixed_size(&value).to_vec()
 }
 
-/// The state root by alloy-trie alone, from every account and every slot.
+/// Computes the state root from every account and slot, using only alloy-trie.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -185,7 +196,7 @@ pub fn state_root_from_scratch(state: &dyn FlatState) -> Result<B256, StateError
     Ok(builder.root())
 }
 
-/// The root of an account's storage by alloy-trie alone, from every slot.
+/// Computes an account's storage root from every slot, using only alloy-trie.
 ///
 /// # Errors
 /// When the state cannot be read.

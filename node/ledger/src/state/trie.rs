@@ -1,12 +1,14 @@
 //! Merkle Patricia tries whose upper nodes are stored beside the leaves.
 //!
-//! The leaves of a trie, accounts or slots, lie in the flat state. Beside them stands a [`Branch`] for each
-//! prefix under which there are more than [`BUCKET_LEAVES`] keys: the sixteen nodes one nibble further
-//! down, as they appear in the branch node above them, and how many leaves each has. Which branches there are
-//! follows from the leaves alone, so that every validator stores the same.
+//! The leaves of a trie, which are accounts or slots, are kept in the flat state. In addition, a
+//! [`Branch`] is stored for each prefix that has more than [`BUCKET_LEAVES`] keys. It holds the up
+//! to sixteen nodes one nibble further down, as they appear in their parent branch node, and the
+//! number of leaves under each. The leaves under a prefix without a stored branch form a *bucket*.
+//! The leaves alone determine which branches exist, so every validator stores the same ones.
 //!
-//! A change of a leaf reads the branches on its path and the leaves of one bucket, and nothing else: its
-//! cost grows with the logarithm of the trie. A bucket is read as one range of neighbouring keys.
+//! A change of a leaf reads the branches on its path and the leaves of one bucket, and nothing
+//! else: its cost grows with the logarithm of the trie. A bucket is read as one range of
+//! neighbouring keys.
 //!
 //! - [`update`] gives the root after some changes, and the branches that they change.
 //! - [`proof`] gives the nodes from the root to a key (`eth_getProof`).
@@ -28,12 +30,13 @@ pub use self::branch::{Branch, BranchKey, Child};
 pub(crate) use self::update::{branch_node, built_node};
 pub(super) use self::{
     proof::prove,
-    update::{Ascending, KEYS_PER_CORE, Updated, update},
+    update::{KEYS_PER_CORE, StreamingTrie, TrieUpdate, update},
 };
 
-/// Under a prefix with at most so many leaves no branch is stored; a change there reads them all. Reading and
-/// hashing sixteen takes some 10 µs. With more, updates take longer; with fewer, more branches
-/// are stored: at sixteen they take 4 to 40 bytes for each leaf.
+/// The maximum number of leaves in a bucket. No branch is stored for a bucket, so a change in it
+/// reads all its leaves. Reading and hashing sixteen takes about 10 µs. Larger buckets make updates
+/// slower, and smaller ones need more stored branches: at sixteen, branches take 4 to 40 bytes per
+/// leaf.
 pub const BUCKET_LEAVES: u64 = 16;
 
 /// Nibbles in a key.
@@ -64,16 +67,17 @@ impl Value for U256 {
 }
 
 /// One trie as it is stored.
-pub(super) trait Stored<V>: Sync {
-    /// The branch under a prefix, if there are more than [`BUCKET_LEAVES`] keys.
+pub(super) trait StoredTrie<V>: Sync {
+    /// Returns the branch at a prefix, which exists if the prefix has more than [`BUCKET_LEAVES`]
+    /// keys.
     fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError>;
 
-    /// The leaves from the first to the second key, inclusive, ascending.
+    /// Returns the leaves with keys in `first..=last`, in ascending order.
     fn leaves(&self, first: B256, last: B256) -> Result<Vec<Leaf<V>>, StateError>;
 }
 
 /// Reads the branch that must be there, since its parent counts more than [`BUCKET_LEAVES`] leaves.
-fn read_branch<V>(trie: &dyn Stored<V>, prefix: &Nibbles) -> Result<Arc<Branch>, StateError> {
+fn read_branch<V>(trie: &dyn StoredTrie<V>, prefix: &Nibbles) -> Result<Arc<Branch>, StateError> {
     trie.branch(prefix)?.ok_or_else(|| {
         StateError(format!(
             "the branch at {prefix:?} is missing; the state is damaged"
@@ -82,7 +86,7 @@ fn read_branch<V>(trie: &dyn Stored<V>, prefix: &Nibbles) -> Result<Arc<Branch>,
 }
 
 /// Reads all leaves under a prefix.
-fn read_bucket<V>(trie: &dyn Stored<V>, prefix: &Nibbles) -> Result<Vec<Leaf<V>>, StateError> {
+fn read_bucket<V>(trie: &dyn StoredTrie<V>, prefix: &Nibbles) -> Result<Vec<Leaf<V>>, StateError> {
     let (first, last) = range_of(prefix);
     trie.leaves(first, last)
 }
@@ -96,7 +100,7 @@ fn nibble(key: &B256, index: usize) -> u8 {
     }
 }
 
-/// Nibbles in which two keys agree from the first on.
+/// Returns the length of the common prefix of two keys, in nibbles.
 fn common_nibbles(a: &B256, b: &B256) -> usize {
     match (0..32).find(|&i| a[i] != b[i]) {
         None => KEY_NIBBLES,
@@ -104,18 +108,21 @@ fn common_nibbles(a: &B256, b: &B256) -> usize {
     }
 }
 
-/// The first and the last key with a prefix.
+/// Returns the first and the last key with a prefix.
 pub(crate) fn range_of(prefix: &Nibbles) -> (B256, B256) {
-    let (mut first, mut last) = (B256::ZERO, B256::repeat_byte(0xff));
+    let mut first = B256::ZERO;
+    let mut last = B256::repeat_byte(0xff);
     prefix.pack_to(&mut first.0);
     prefix.pack_to(&mut last.0);
+
+    // Packing an odd number of nibbles zeroes the low half of the last byte.
     if !prefix.len().is_multiple_of(2) {
         last[prefix.len() / 2] |= 0x0f;
     }
     (first, last)
 }
 
-/// The first `length` nibbles of a key.
+/// Returns the first `length` nibbles of a key.
 fn prefix_of(key: &B256, length: usize) -> Nibbles {
     Nibbles::unpack(key).slice(..length)
 }

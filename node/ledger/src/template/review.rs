@@ -1,5 +1,5 @@
-//! Goes through the fields of a genesis that was written for another client. A genesis never changes, so each field is
-//! honoured or reported.
+//! Reviews the fields of a genesis that was written for another client. A genesis never changes, so
+//! each field is either honoured or reported.
 
 use std::{fmt, mem};
 
@@ -9,11 +9,11 @@ use serde_json::{Map, Value};
 use crate::{
     genesis::{read_address, u64_of},
     permissions::PERMISSIONS_ADDRESS,
-    rules::{OLDER_BLOCKS, OLDER_TIMES, OSAKA_TIME, is_unknown_fork},
+    rules::{OLDER_FORK_BLOCKS, OLDER_FORK_TIMES, OSAKA_TIME, is_unknown_fork},
 };
 
 /// Top-level fields that the ledger reads.
-const FIELDS: [&str; 14] = [
+const TOP_LEVEL_FIELDS: [&str; 14] = [
     "alloc",
     "axolotl",
     "baseFeePerGas",
@@ -31,8 +31,9 @@ const FIELDS: [&str; 14] = [
 ];
 /// Fields of an account that the ledger reads.
 pub const ACCOUNT_FIELDS: [&str; 4] = ["balance", "code", "nonce", "storage"];
-/// Fields of `config` that geth needs and our own templates have. They are reported only if they differ from those.
-const CONVENTIONAL: [&str; 2] = ["blobSchedule", "terminalTotalDifficulty"];
+/// Fields of `config` that geth needs and our own templates have. They are reported only if their
+/// values differ from those in our templates.
+const CONVENTIONAL_CONFIG_FIELDS: [&str; 2] = ["blobSchedule", "terminalTotalDifficulty"];
 /// Forks of Besu and GoQuorum, in lower case, that change none of Prague's rules.
 const FOREIGN_FORKS: [&str; 8] = [
     "constantinoplefixblock",
@@ -44,7 +45,8 @@ const FOREIGN_FORKS: [&str; 8] = [
     "privacyenhancementsblock",
     "privacyprecompileblock",
 ];
-/// Parts of the names, in lower case, of fields that restrict who may transact. `qip714` is GoQuorum's permissioning.
+/// Parts of the names, in lower case, of fields that restrict who may transact. `qip714` is
+/// GoQuorum's permissioning.
 const RESTRICTIONS: [&str; 6] = [
     "allowlist",
     "blacklist",
@@ -53,43 +55,43 @@ const RESTRICTIONS: [&str; 6] = [
     "qip714",
     "whitelist",
 ];
-/// What takes the place of a field, by a part of its name in lower case.
+/// Hints on what replaces an ignored field, keyed by a lower-case substring of the field's path.
 const HINTS: [(&str, &str); 9] = [
-    ("period", IMPORTED),
-    ("reward", IMPORTED),
-    ("beneficiary", IMPORTED),
-    ("sizelimit", IMPORTED),
-    ("codesize", IMPORTED),
+    ("period", IMPORT_HINT),
+    ("reward", IMPORT_HINT),
+    ("beneficiary", IMPORT_HINT),
+    ("sizelimit", IMPORT_HINT),
+    ("codesize", IMPORT_HINT),
     ("extradata", "the validators are Axolotl's nodes"),
     ("blobschedule", "there are no blob transactions"),
-    ("feeconfig", IMPORTED),
+    ("feeconfig", IMPORT_HINT),
     (
         "fixedbasefee",
         "axolotl.maxBaseFeeMultiple: 1 fixes the base fee",
     ),
 ];
-const IMPORTED: &str = "`axolotl genesis import` translates such settings for a new chain";
+const IMPORT_HINT: &str = "`axolotl genesis import` translates such settings for a new chain";
 
 /// What is the matter with a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Issue {
-    /// It has no effect. With what takes its place, if anything does.
+    /// The field has no effect. The value is a hint on what replaces it, if anything does.
     Ignored(Option<&'static str>),
-    /// It is read as this field.
+    /// The field is read as the field with this name.
     ReadAs(&'static str),
-    /// It holds a private key.
+    /// The field holds a private key.
     PrivateKey,
-    /// It restricts who may transact, and would not be enforced.
+    /// The field restricts who may transact, and would not be enforced.
     Restriction,
-    /// It gives roles, and `axolotl.permissions` is off.
+    /// The field gives roles, and `axolotl.permissions` is off.
     RolesOff,
     /// `axolotl` is inside `config`.
     Misplaced,
-    /// It occurs twice.
+    /// The field occurs twice.
     Repeated,
     /// Block 0 lies in the future.
     Future {
-        /// Its time, seconds since 1970.
+        /// The timestamp of block 0, in Unix seconds.
         time: u64,
         /// The present time.
         now: u64,
@@ -103,7 +105,7 @@ impl Issue {
         Finding {
             field: field.into(),
             issue: self,
-            is_formed: false,
+            is_in_complete_genesis: false,
         }
     }
 }
@@ -116,11 +118,11 @@ pub struct Finding {
     /// What is the matter with it.
     pub issue: Issue,
     /// Whether the document is a complete genesis, which is used unchanged.
-    is_formed: bool,
+    is_in_complete_genesis: bool,
 }
 
 impl Finding {
-    /// Whether no new chain may be formed.
+    /// Returns whether this finding forbids forming a new chain.
     pub fn is_refusal(&self) -> bool {
         !matches!(
             self.issue,
@@ -135,7 +137,7 @@ impl fmt::Display for Finding {
             return slow.fmt(f);
         }
         write!(f, "genesis field `{}` ", self.field.escape_debug())?;
-        match (&self.issue, self.is_formed) {
+        match (&self.issue, self.is_in_complete_genesis) {
             (Issue::Ignored(Some(hint)), _) => write!(f, "has no effect: {hint}"),
             (Issue::Ignored(None) | Issue::Slow(_), _) => f.write_str("has no effect"),
             (Issue::ReadAs(name), false) => write!(f, "is read as `{name}`"),
@@ -161,53 +163,61 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Returns the fields of a complete genesis that do not do what they say. Its hash and rules must not move, so nothing is
-/// corrected.
+/// Returns the fields of a complete genesis that do not do what they say. Nothing is corrected,
+/// because the hash and the rules of the genesis must not change.
 pub fn findings_in(genesis: &Value) -> Vec<Finding> {
     let mut findings = review(&mut genesis.clone());
-    // Beside a misspelt name stands the default that was filled in.
+    // A misspelt field only looks repeated, because the default was filled in under the correct
+    // name.
     findings.retain(|finding| finding.issue != Issue::Repeated);
     for finding in &mut findings {
-        finding.is_formed = true;
+        finding.is_in_complete_genesis = true;
     }
     findings
 }
 
-/// Gives names geth's spelling, translates what has a counterpart, and removes the rest.
+/// Corrects field names to geth's spelling, translates the fields that have a counterpart here, and
+/// removes the other unknown fields. Returns the findings.
 pub(super) fn review(document: &mut Value) -> Vec<Finding> {
     let mut review = Review::default();
     let Some(fields) = document.as_object_mut() else {
         return Vec::new();
     };
-    review.respell("", fields, &FIELDS);
-    fields.retain(|name, value| FIELDS.contains(&name.as_str()) || review.reject(name, value));
+
+    review.correct_letter_case("", fields, &TOP_LEVEL_FIELDS);
+    fields.retain(|name, value| {
+        TOP_LEVEL_FIELDS.contains(&name.as_str()) || review.reject(name, value)
+    });
+
+    // Translate Besu's `zeroBaseFee` into a base fee floor of zero.
     let mut is_gas_free = false;
     if let Some(Value::Object(config)) = fields.get_mut("config") {
-        is_gas_free = review.config(config);
+        is_gas_free = review.review_config(config);
     }
     if is_gas_free {
         let axolotl = fields.entry("axolotl").or_insert(Value::Null);
-        let issue = match axolotl.get("baseFeeFloor").is_none()
-            && (axolotl.is_null() || axolotl.is_object())
-        {
-            true => {
-                axolotl["baseFeeFloor"] = 0.into();
-                Issue::ReadAs("axolotl.baseFeeFloor: 0")
-            }
-            false => Issue::Ignored(Some("axolotl.baseFeeFloor is set")),
+        let may_set_floor =
+            axolotl.get("baseFeeFloor").is_none() && (axolotl.is_null() || axolotl.is_object());
+        let issue = if may_set_floor {
+            axolotl["baseFeeFloor"] = 0.into();
+            Issue::ReadAs("axolotl.baseFeeFloor: 0")
+        } else {
+            Issue::Ignored(Some("axolotl.baseFeeFloor is set"))
         };
         review.add(issue.at("config.zeroBaseFee"));
     }
-    let enforces = fields
+
+    let enforces_roles = fields
         .get("axolotl")
         .is_some_and(|axolotl| axolotl["permissions"] == true);
     if let Some(Value::Object(alloc)) = fields.get_mut("alloc") {
         review.0.extend(review_accounts(alloc));
-        if !enforces
+
+        let has_unenforced_roles = !enforces_roles
             && alloc
                 .keys()
-                .any(|name| read_address(name) == Ok(PERMISSIONS_ADDRESS))
-        {
+                .any(|name| read_address(name) == Ok(PERMISSIONS_ADDRESS));
+        if has_unenforced_roles {
             review.add(Issue::RolesOff.at("axolotl.permissions"));
         }
     }
@@ -220,11 +230,11 @@ pub fn is_restriction(path: &str, value: &Value) -> bool {
     *value != false && RESTRICTIONS.iter().any(|part| lower.contains(part))
 }
 
-/// Leaves each account with the fields that the ledger reads.
+/// Removes from each account the fields that the ledger does not read, and returns the findings.
 pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<Finding> {
     let mut review = Review::default();
     for account in alloc.values_mut().filter_map(Value::as_object_mut) {
-        review.respell("alloc.*.", account, &ACCOUNT_FIELDS);
+        review.correct_letter_case("alloc.*.", account, &ACCOUNT_FIELDS);
         account.retain(|name, value| {
             ACCOUNT_FIELDS.contains(&name.as_str())
                 || review.reject(&format!("alloc.*.{name}"), value)
@@ -233,13 +243,17 @@ pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<Finding> {
     review.0
 }
 
-/// Most warnings that are kept: a file whose every account has other fields must not fill the terminal.
+/// The maximum number of warnings that are kept. Otherwise a file with different unknown fields in
+/// every account would flood the terminal.
 const MAX_WARNINGS: usize = 64;
 
+/// The findings collected so far.
 #[derive(Default)]
 struct Review(Vec<Finding>);
 
 impl Review {
+    /// Adds a finding, unless it is a duplicate or the list is full. The first refusal is always
+    /// kept.
     fn add(&mut self, finding: Finding) {
         let has_room = self.0.len() < MAX_WARNINGS
             || (finding.is_refusal() && !self.0.iter().any(Finding::is_refusal));
@@ -249,14 +263,20 @@ impl Review {
     }
 
     /// Renames fields that differ from a known one in letter case only, which geth and Besu ignore.
-    fn respell(&mut self, path: &str, fields: &mut Map<String, Value>, known: &[&'static str]) {
+    fn correct_letter_case(
+        &mut self,
+        path: &str,
+        fields: &mut Map<String, Value>,
+        known: &[&'static str],
+    ) {
         for (name, value) in mem::take(fields) {
-            let proper = known.iter().find(|known| known.eq_ignore_ascii_case(&name));
-            let proper = proper.filter(|proper| **proper != name);
-            if let Some(proper) = proper {
-                self.add(Issue::ReadAs(proper).at(format!("{path}{name}")));
+            let correct_name = known.iter().find(|known| known.eq_ignore_ascii_case(&name));
+            let correct_name = correct_name.filter(|correct_name| **correct_name != name);
+            if let Some(correct_name) = correct_name {
+                self.add(Issue::ReadAs(correct_name).at(format!("{path}{name}")));
             }
-            let name = proper.map_or(name, |proper| (*proper).to_owned());
+
+            let name = correct_name.map_or(name, |correct_name| (*correct_name).to_owned());
             if fields.contains_key(&name) {
                 self.add(Issue::Repeated.at(format!("{path}{name}")));
             }
@@ -264,16 +284,17 @@ impl Review {
         }
     }
 
-    /// Reports a field that nothing reads, or each of its own fields. Returns `false`, for `retain`.
+    /// Reports a field that nothing reads or, if it has nested fields, each of those. Always
+    /// returns `false`, so that `retain` removes the field.
     fn reject(&mut self, path: &str, value: &Value) -> bool {
         let lower = path.to_lowercase();
-        let has = |part: &&str| lower.contains(*part);
+        let path_has = |part: &&str| lower.contains(*part);
         let issue = match value {
             Value::Null => return false,
             _ if lower == "config.axolotl" => Issue::Misplaced,
             _ if is_restriction(path, value) => Issue::Restriction,
-            _ if ["privatekey", "secretkey", "mnemonic"].iter().any(has) => Issue::PrivateKey,
-            Value::Object(fields) if !fields.is_empty() && !has(&"blobschedule") => {
+            _ if ["privatekey", "secretkey", "mnemonic"].iter().any(path_has) => Issue::PrivateKey,
+            Value::Object(fields) if !fields.is_empty() && !path_has(&"blobschedule") => {
                 for (name, value) in fields {
                     self.reject(&format!("{path}.{name}"), value);
                 }
@@ -289,7 +310,7 @@ impl Review {
             _ => Issue::Ignored(
                 HINTS
                     .iter()
-                    .find(|(part, _)| has(part))
+                    .find(|(part, _)| path_has(part))
                     .map(|(_, hint)| *hint),
             ),
         };
@@ -298,19 +319,31 @@ impl Review {
     }
 
     /// Reviews `config`. Returns whether it has Besu's `zeroBaseFee`.
-    fn config(&mut self, config: &mut Map<String, Value>) -> bool {
-        let numbers = [&["chainId", OSAKA_TIME][..], &OLDER_BLOCKS, &OLDER_TIMES].concat();
-        self.respell("config.", config, &[&numbers[..], &CONVENTIONAL].concat());
-        let (usual, mut is_gas_free) = (chain_config(0), false);
+    fn review_config(&mut self, config: &mut Map<String, Value>) -> bool {
+        let numeric_fields = [
+            &["chainId", OSAKA_TIME][..],
+            &OLDER_FORK_BLOCKS,
+            &OLDER_FORK_TIMES,
+        ]
+        .concat();
+        self.correct_letter_case(
+            "config.",
+            config,
+            &[&numeric_fields[..], &CONVENTIONAL_CONFIG_FIELDS].concat(),
+        );
+
+        let default_config = chain_config(0);
+        let mut is_gas_free = false;
         config.retain(|name, value| {
-            let (path, lower) = (format!("config.{name}"), name.to_lowercase());
-            if numbers.contains(&name.as_str()) {
+            let path = format!("config.{name}");
+            let lower = name.to_lowercase();
+            if numeric_fields.contains(&name.as_str()) {
                 if let Ok(number) = u64_of(value) {
                     *value = number.into();
                 }
                 true
-            } else if CONVENTIONAL.contains(&name.as_str()) {
-                *value == usual[name] || self.reject(&path, value)
+            } else if CONVENTIONAL_CONFIG_FIELDS.contains(&name.as_str()) {
+                *value == default_config[name] || self.reject(&path, value)
             } else if lower == "zerobasefee" && value.is_boolean() {
                 is_gas_free = *value == true;
                 false
@@ -319,7 +352,7 @@ impl Review {
             {
                 self.reject(&path, value)
             } else {
-                // The ledger refuses a fork that it does not know.
+                // Keep an unknown fork in the document, so that the ledger refuses it.
                 is_unknown_fork(name, value) || self.reject(&path, value)
             }
         });

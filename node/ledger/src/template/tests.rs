@@ -33,7 +33,7 @@ fn our_own_template_has_no_findings() {
 }
 
 #[test]
-fn what_has_a_counterpart_is_honoured() {
+fn foreign_fields_with_a_counterpart_are_translated() {
     assert_eq!(
         read(&with("gaslimit", json!("9000000"))).spec.gas_limit,
         9_000_000
@@ -63,7 +63,7 @@ fn what_has_a_counterpart_is_honoured() {
 }
 
 #[test]
-fn what_has_no_effect_is_named_and_left_out() {
+fn fields_without_effect_are_reported_and_removed() {
     for (path, value, field) in [
         (
             "config.contractSizeLimit",

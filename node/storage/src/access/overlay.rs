@@ -12,10 +12,12 @@ use parking_lot::{Mutex, MutexGuard};
 use tempfile::SpooledTempFile;
 
 const PAGE_BYTES: u64 = 4_096;
-/// Written pages beyond this move to an unnamed temporary file. A usual replay stays below it, and so works on a full disk.
-const MEMORY_BYTES: usize = 128 << 20;
+/// Beyond this size, the written pages move to an unnamed temporary file. A typical replay of
+/// blocks needs less, and so works on a full disk.
+const MAX_SPOOL_MEMORY_BYTES: usize = 128 << 20;
 
-/// A file that stays unchanged whatever is written to it. Nothing else may write to the file meanwhile.
+/// A view of a file that takes writes without changing the file. Nothing else may write to the file
+/// while the view is open.
 #[derive(Debug)]
 pub(crate) struct Overlay(Mutex<Pages>);
 
@@ -23,11 +25,13 @@ pub(crate) struct Overlay(Mutex<Pages>);
 struct Pages {
     /// `None` if the file does not exist.
     file: Option<File>,
-    /// Bytes of the file that no truncation has hidden.
-    visible: u64,
+    /// How many bytes at the start of the file no truncation has hidden.
+    visible_file_bytes: u64,
+    /// The length of the view, after all writes and truncations.
     len: u64,
     /// Offset in `spool` of each written page, by the page's number.
-    written: BTreeMap<u64, u64>,
+    spool_offsets: BTreeMap<u64, u64>,
+    /// The copies of the written pages.
     spool: SpooledTempFile,
 }
 
@@ -39,12 +43,13 @@ impl Overlay {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (0, None),
             Err(error) => return Err(error),
         };
+
         Ok(Self(Mutex::new(Pages {
             file,
-            visible: len,
+            visible_file_bytes: len,
             len,
-            written: BTreeMap::new(),
-            spool: SpooledTempFile::new(MEMORY_BYTES),
+            spool_offsets: BTreeMap::new(),
+            spool: SpooledTempFile::new(MAX_SPOOL_MEMORY_BYTES),
         })))
     }
 
@@ -61,8 +66,10 @@ impl Overlay {
         if len < pages.len {
             // The truncated bytes must read as zeros if the file grows again.
             pages.write(&vec![0; rest_of_page(len)], len)?;
-            pages.written.retain(|page, _| *page <= len / PAGE_BYTES);
-            pages.visible = pages.visible.min(len);
+            pages
+                .spool_offsets
+                .retain(|page, _| *page <= len / PAGE_BYTES);
+            pages.visible_file_bytes = pages.visible_file_bytes.min(len);
         }
         pages.len = len;
         Ok(())
@@ -72,19 +79,23 @@ impl Overlay {
 impl FileExt for Overlay {
     fn read_at(&self, out: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut pages = self.pages();
-        let total = pages.len.saturating_sub(offset).min(out.len() as u64) as usize;
-        let mut done = 0;
-        while done < total {
-            let at = offset + done as u64;
-            let end = total.min(done + rest_of_page(at));
-            pages.read(&mut out[done..end], at)?;
-            done = end;
+        let total_bytes = pages.len.saturating_sub(offset).min(out.len() as u64) as usize;
+
+        let mut bytes_read = 0;
+        while bytes_read < total_bytes {
+            let file_offset = offset + bytes_read as u64;
+            let end = total_bytes.min(bytes_read + rest_of_page(file_offset));
+            pages.read(&mut out[bytes_read..end], file_offset)?;
+            bytes_read = end;
         }
-        Ok(total)
+        Ok(total_bytes)
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize> {
-        let (mut pages, count) = (self.pages(), data.len().min(rest_of_page(offset)));
+        let mut pages = self.pages();
+
+        // Write at most to the end of the page. `write_all_at` calls again for the rest.
+        let count = data.len().min(rest_of_page(offset));
         pages.write(&data[..count], offset)?;
         pages.len = pages.len.max(offset + count as u64);
         Ok(count)
@@ -94,35 +105,45 @@ impl FileExt for Overlay {
 impl Pages {
     /// Reads within one page.
     fn read(&mut self, out: &mut [u8], offset: u64) -> io::Result<()> {
-        if let Some(start) = self.written.get(&(offset / PAGE_BYTES)) {
+        if let Some(start) = self.spool_offsets.get(&(offset / PAGE_BYTES)) {
             self.spool
                 .seek(SeekFrom::Start(start + offset % PAGE_BYTES))?;
             return self.spool.read_exact(out);
         }
-        let stored = self.visible.saturating_sub(offset).min(out.len() as u64);
-        let (stored, beyond) = out.split_at_mut(stored as usize);
-        beyond.fill(0);
-        self.file
-            .iter()
-            .try_for_each(|file| file.read_exact_at(stored, offset))
+
+        // The page is unchanged: read the visible part from the file, and fill the rest with zeros.
+        let visible_bytes = self
+            .visible_file_bytes
+            .saturating_sub(offset)
+            .min(out.len() as u64);
+        let (from_file, beyond_file) = out.split_at_mut(visible_bytes as usize);
+        beyond_file.fill(0);
+        match &self.file {
+            Some(file) => file.read_exact_at(from_file, offset),
+            None => Ok(()),
+        }
     }
 
     /// Writes within one page.
     fn write(&mut self, data: &[u8], offset: u64) -> io::Result<()> {
-        let number = offset / PAGE_BYTES;
-        if !self.written.contains_key(&number) {
+        let page_number = offset / PAGE_BYTES;
+
+        // The first write to a page copies the whole page to the spool.
+        if !self.spool_offsets.contains_key(&page_number) {
             let mut page = [0; PAGE_BYTES as usize];
-            self.read(&mut page, number * PAGE_BYTES)?;
+            self.read(&mut page, page_number * PAGE_BYTES)?;
             let start = self.spool.seek(SeekFrom::End(0))?;
             self.spool.write_all(&page)?;
-            self.written.insert(number, start);
+            self.spool_offsets.insert(page_number, start);
         }
-        self.spool
-            .seek(SeekFrom::Start(self.written[&number] + offset % PAGE_BYTES))?;
+
+        let spool_offset = self.spool_offsets[&page_number] + offset % PAGE_BYTES;
+        self.spool.seek(SeekFrom::Start(spool_offset))?;
         self.spool.write_all(data)
     }
 }
 
+/// Returns the number of bytes from `offset` to the end of its page.
 fn rest_of_page(offset: u64) -> usize {
     (PAGE_BYTES - offset % PAGE_BYTES) as usize
 }

@@ -1,13 +1,14 @@
 //! The compressed form of a block's record.
 //!
-//! Each record is compressed by itself, and the dictionary is a part of the format. So no record needs other bytes of the disk,
-//! and damage costs only the records that it hits.
+//! Each record is compressed by itself, and the dictionary is a part of the format. So no record
+//! depends on other bytes on the disk, and damage costs only the records that it hits.
 //!
 //! ```text
 //! version 3 | height 8 | length of the rest, uncompressed 4 | the rest of the record of version 2, as an LZ4 block
 //! ```
 //!
-//! In that rest, the place where a certificate names its block is XORed with the hash of the header, which leaves zeros.
+//! Before compression, the block hash in the certificate is XORed with the hash of the header. The
+//! two are equal, so this leaves zeros, which compress well.
 
 use alloy_primitives::{hex, keccak256};
 use alloy_rlp::Header as RlpHeader;
@@ -16,16 +17,19 @@ use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use super::{MAX_BLOCK_RECORD_BYTES, PREFIX_BYTES, RecordFault};
 
 pub(super) const VERSION: u8 = 3;
-/// Version and height, which both forms begin with.
-const CLEAR_BYTES: usize = 9;
-/// Where the hash of the block stands in an encoded certificate: behind the kind of proof, epoch, height and round.
-const HASH_IN_PROOF: usize = 21;
-/// A record claims at most this length, and [`MAX_RATIO`] times its own on top. The few that would shrink further stay as they are.
+/// The size of version and height, which stay uncompressed at the start of both forms.
+const PLAIN_PREFIX_BYTES: usize = 9;
+/// The offset of the block hash in an encoded certificate: after the kind of proof, the epoch, the
+/// height and the round.
+const PROOF_HASH_OFFSET: usize = 21;
+/// A record may claim this uncompressed length, plus [`MAX_RATIO`] times its compressed length. The
+/// few records that would shrink further are stored uncompressed.
 const FREE_BYTES: usize = 1 << 20;
 /// See [`FREE_BYTES`].
 const MAX_RATIO: usize = 32;
 
-/// What most records hold. **Stored records refer to these bytes, so they never change.**
+/// Byte sequences that most records contain. **Stored records refer to these bytes, so they must
+/// never change.**
 const DICTIONARY: &[u8] = &hex!(
     // A log of `Transfer`, and the start of the call of `transfer` that causes it.
     "f863a0ddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3efa0000000000000000000000000"
@@ -43,54 +47,68 @@ const DICTIONARY: &[u8] = &hex!(
     "a0e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855c0c0000000000000000000"
 );
 
-/// Compresses a record of version 2. Returns `None` if that saves nothing, or [`decompress`] would refuse the result.
+/// Compresses a record of version 2. Returns `None` if that saves nothing, or if [`decompress`]
+/// would refuse the result.
 pub(super) fn compress(record: &[u8]) -> Option<Vec<u8>> {
     let mut masked = record.to_vec();
     toggle_block_hash(&mut masked);
-    let (clear, rest) = masked.split_at_checked(CLEAR_BYTES)?;
-    let block = compress_with_dict(rest, DICTIONARY);
+
+    let (plain_prefix, rest) = masked.split_at_checked(PLAIN_PREFIX_BYTES)?;
+    let lz4_block = compress_with_dict(rest, DICTIONARY);
     let length = u32::try_from(rest.len()).ok()?.to_le_bytes();
-    let stored = [&[VERSION], &clear[1..], &length, &block].concat();
-    (stored.len() < record.len() && is_in_bounds(rest.len(), &block)).then_some(stored)
+    let stored = [&[VERSION], &plain_prefix[1..], &length, &lz4_block].concat();
+
+    let is_smaller = stored.len() < record.len();
+    (is_smaller && is_in_bounds(rest.len(), &lz4_block)).then_some(stored)
 }
 
 /// Returns the record of version 2 that [`compress`] was given.
 pub(super) fn decompress(stored: &[u8]) -> Result<Vec<u8>, RecordFault> {
-    let (clear, rest) = stored
-        .split_at_checked(CLEAR_BYTES)
+    let (plain_prefix, rest) = stored
+        .split_at_checked(PLAIN_PREFIX_BYTES)
         .ok_or(RecordFault::Short)?;
-    let (length, block) = rest.split_first_chunk().ok_or(RecordFault::Short)?;
+    let (length, lz4_block) = rest.split_first_chunk().ok_or(RecordFault::Short)?;
     let length = u32::from_le_bytes(*length) as usize;
-    if !is_in_bounds(length, block) {
+    if !is_in_bounds(length, lz4_block) {
         return Err(RecordFault::Compression);
     }
-    let mut record = vec![0; CLEAR_BYTES + length];
-    record[..CLEAR_BYTES].copy_from_slice(clear);
+
+    let mut record = vec![0; PLAIN_PREFIX_BYTES + length];
+    record[..PLAIN_PREFIX_BYTES].copy_from_slice(plain_prefix);
     record[0] = super::VERSION;
-    let written = decompress_into_with_dict(block, &mut record[CLEAR_BYTES..], DICTIONARY);
+    let written =
+        decompress_into_with_dict(lz4_block, &mut record[PLAIN_PREFIX_BYTES..], DICTIONARY);
     if written.ok() != Some(length) {
         return Err(RecordFault::Compression);
     }
+
     toggle_block_hash(&mut record);
     Ok(record)
 }
 
-fn is_in_bounds(length: usize, block: &[u8]) -> bool {
-    length <= (MAX_BLOCK_RECORD_BYTES - CLEAR_BYTES).min(FREE_BYTES + MAX_RATIO * block.len())
+/// Returns whether an LZ4 block may claim this uncompressed length. The bound limits the memory
+/// that a small record can make [`decompress`] allocate.
+fn is_in_bounds(uncompressed_bytes: usize, lz4_block: &[u8]) -> bool {
+    let max_by_ratio = FREE_BYTES + MAX_RATIO * lz4_block.len();
+    uncompressed_bytes <= (MAX_BLOCK_RECORD_BYTES - PLAIN_PREFIX_BYTES).min(max_by_ratio)
 }
 
-/// XORs the hash in the proof with that of the header. It changes nothing that it reads, so a second call undoes the first,
-/// whatever the record holds.
+/// XORs the block hash in the proof with the hash of the header. This changes none of the bytes
+/// from which the mask and its offset are computed, so a second call undoes the first, whatever the
+/// record holds.
 fn toggle_block_hash(record: &mut [u8]) -> Option<()> {
     let (prefix, rest) = record.split_at_mut_checked(PREFIX_BYTES)?;
-    let block_bytes = u32::from_le_bytes(*prefix[CLEAR_BYTES..].first_chunk()?);
+    let block_bytes = u32::from_le_bytes(*prefix[PLAIN_PREFIX_BYTES..].first_chunk()?);
     let (block, proof) = rest.split_at_mut_checked(block_bytes as usize)?;
-    let body = RlpHeader::decode_bytes(&mut &*block, true).ok()?;
-    let mut behind = body;
-    RlpHeader::decode_bytes(&mut behind, true).ok()?;
-    let hash = keccak256(&body[..body.len() - behind.len()]);
-    let named = proof.get_mut(HASH_IN_PROOF..HASH_IN_PROOF + hash.len())?;
-    for (byte, mask) in named.iter_mut().zip(hash) {
+
+    // The header is the first item of the block's RLP list.
+    let items = RlpHeader::decode_bytes(&mut &*block, true).ok()?;
+    let mut after_header = items;
+    RlpHeader::decode_bytes(&mut after_header, true).ok()?;
+    let hash = keccak256(&items[..items.len() - after_header.len()]);
+
+    let hash_in_proof = proof.get_mut(PROOF_HASH_OFFSET..PROOF_HASH_OFFSET + hash.len())?;
+    for (byte, mask) in hash_in_proof.iter_mut().zip(hash) {
         *byte ^= mask;
     }
     Some(())

@@ -1,6 +1,7 @@
 //! The record with the [failures](axolotl_ledger::failures) of a block.
 //!
-//! It directly follows the block's record, so it needs no index, and is synced and pruned with it. Earlier releases skip it.
+//! This record directly follows the block's record, so it needs no index, and is synced and pruned
+//! with the block. Earlier releases skip it.
 //!
 //! ```text
 //! 128 | height 8 | failures
@@ -10,9 +11,10 @@ use axolotl_common::Height;
 
 use crate::record_log::{Item, LogError, LogReader, RecordLog};
 
-/// Stands where the record of a block has its version.
+/// The first byte of a record of failures. A block's record has its version there.
 const TAG: u8 = 128;
 
+/// Returns whether a payload is a record of failures.
 pub(super) fn is_record(payload: &[u8]) -> bool {
     payload.first() == Some(&TAG)
 }
@@ -29,18 +31,23 @@ pub(super) fn append(
     Ok(())
 }
 
-/// Reads the failures of the block at a position. Damaged ones count as unknown, since the block is whole without them.
+/// Reads the failures of the block whose record is at `position`. Returns `None` if they are
+/// damaged, too, because the block is complete without them.
 pub(super) fn read(
     reader: &LogReader,
     height: Height,
     position: u64,
 ) -> Result<Option<Vec<u8>>, LogError> {
     let mut records = reader.records(position);
+    // Skip the record of the block itself.
     records.next().transpose()?;
     let Some(Item::Record(next)) = records.next().transpose()? else {
         return Ok(None);
     };
-    let tagged = next.payload.strip_prefix(&[TAG]);
-    let encoded = tagged.and_then(|rest| rest.strip_prefix(&height.0.to_le_bytes()));
+
+    let encoded = next
+        .payload
+        .strip_prefix(&[TAG])
+        .and_then(|rest| rest.strip_prefix(&height.0.to_le_bytes()));
     Ok(encoded.map(<[u8]>::to_vec))
 }

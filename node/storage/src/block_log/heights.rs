@@ -1,4 +1,4 @@
-//! Where the block of each height lies in the log.
+//! The index from a block's height to the position of its record in the log.
 
 use std::{
     os::unix::fs::FileExt,
@@ -13,36 +13,43 @@ use crate::access::{Access, DataFile};
 
 const INDEX_MAGIC: [u8; 8] = *b"AXHEIGH1";
 const INDEX_HEADER_BYTES: u64 = 8;
+/// An entry is a position in the log. Position 0 means that the height has no record.
+const ENTRY_BYTES: u64 = 8;
 /// Entries that a scan of the whole index reads at a time.
 const SCAN_ENTRIES: u64 = 1 << 16;
 
-/// Positions by height, in a file whose first entry is that of the block above the origin.
+/// Log positions by height, in a file. The first entry belongs to the first block after the
+/// genesis, whose height is the *origin*.
 #[derive(Debug)]
 pub(super) struct HeightIndex {
     file: DataFile,
     path: PathBuf,
     origin: Origin,
+    /// The highest height with an entry, or the origin if the index is empty.
     top: AtomicU64,
 }
 
 impl HeightIndex {
     pub(super) fn open(path: &Path, origin: Origin, access: Access) -> Result<Self, FileError> {
-        let created = !path.exists();
+        let is_new_file = !path.exists();
         let file = access.open(path).at("open", path)?;
         let length = file.len().at("stat", path)?;
+
+        // The index can be rebuilt from the log, so a file without a valid header starts empty.
         let mut magic = [0; INDEX_HEADER_BYTES as usize];
-        let whole = length >= INDEX_HEADER_BYTES
+        let has_valid_header = length >= INDEX_HEADER_BYTES
             && file.read_exact_at(&mut magic, 0).is_ok()
             && magic == INDEX_MAGIC;
-        if !whole {
+        if !has_valid_header {
             file.set_len(0).at("cut", path)?;
             file.write_all_at(&INDEX_MAGIC, 0).at("write", path)?;
         }
-        if created && let Some(dir) = path.parent() {
+        if is_new_file && let Some(dir) = path.parent() {
             access.change(|| sync_dir(dir))?;
         }
-        let entries = if whole {
-            (length - INDEX_HEADER_BYTES) / 8
+
+        let entries = if has_valid_header {
+            (length - INDEX_HEADER_BYTES) / ENTRY_BYTES
         } else {
             0
         };
@@ -64,14 +71,16 @@ impl HeightIndex {
     }
 
     fn offset(&self, height: Height) -> u64 {
-        INDEX_HEADER_BYTES + (height.0 - self.origin.first_block().0) * 8
+        INDEX_HEADER_BYTES + (height.0 - self.origin.first_block().0) * ENTRY_BYTES
     }
 
+    /// Returns the position of a block's record, or `None` if its entry is empty or absent.
     pub(super) fn get(&self, height: Height) -> Result<Option<u64>, FileError> {
         if !self.covers(height) {
             return Ok(None);
         }
-        let mut bytes = [0; 8];
+
+        let mut bytes = [0; ENTRY_BYTES as usize];
         self.file
             .read_exact_at(&mut bytes, self.offset(height))
             .at("read", &self.path)?;
@@ -88,7 +97,7 @@ impl HeightIndex {
 
         for start in (self.origin.first_block().0..=top).step_by(SCAN_ENTRIES as usize) {
             let entries = SCAN_ENTRIES.min(top - start + 1);
-            bytes.resize(entries as usize * 8, 0);
+            bytes.resize((entries * ENTRY_BYTES) as usize, 0);
             self.file
                 .read_exact_at(&mut bytes, self.offset(Height(start)))
                 .at("read", &self.path)?;
@@ -109,9 +118,11 @@ impl HeightIndex {
     }
 
     pub(super) fn set(&self, height: Height, position: u64) -> Result<(), FileError> {
+        // Ignore heights that can have no entry. The upper bound keeps the offset from overflowing.
         if height <= self.origin.height() || height.0 > u64::MAX / 16 {
             return Ok(());
         }
+
         self.file
             .write_all_at(&position.to_le_bytes(), self.offset(height))
             .at("write", &self.path)?;
@@ -119,6 +130,7 @@ impl HeightIndex {
         Ok(())
     }
 
+    /// Removes the entries above `top`.
     pub(super) fn truncate(&self, top: Height) -> Result<(), FileError> {
         if self.top() > top {
             self.file

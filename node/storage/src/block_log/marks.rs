@@ -1,11 +1,13 @@
-//! What the records of the block log do not show: whose certificates nobody has verified, and which blocks lack their receipts.
+//! Marks that the records of the block log cannot hold: which certificates are unverified, and
+//! which blocks lack their receipts.
 //!
 //! ```text
 //! marks.json, marks.copy: {"unverified_below": 97954, "without_receipts": [[17, 20]]}
 //! ```
 //!
-//! A mark too many costs a check, whereas a lost one makes the node claim what it lacks. So the
-//! marks are stored twice, and those of both files count. Releases up to 0.6 know only the first.
+//! A needless mark only costs a check, whereas a lost mark makes the node claim data that it lacks.
+//! So the marks are stored twice, and those of both files count. Releases up to 0.6 know only the
+//! first file.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +20,8 @@ use crate::Access;
 
 const FILES: [&str; 2] = ["marks.json", "marks.copy"];
 const MAX_FILE_BYTES: u64 = 64 << 10;
-/// Most ranges without receipts. Further ones are merged with their neighbours, so a heartbeat stays small.
+/// The maximum number of ranges without receipts. Further ranges are merged with their neighbours,
+/// so that a heartbeat stays small.
 const MAX_RANGES: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +55,7 @@ pub struct Marks {
     access: Access,
     stored: Mutex<Stored>,
     /// Held during a change, so that readers of `stored` never wait for the disk.
-    writer: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 impl Marks {
@@ -72,7 +75,7 @@ impl Marks {
             paths,
             access,
             stored: Mutex::new(merged.clone()),
-            writer: Mutex::default(),
+            write_lock: Mutex::default(),
         };
 
         if first != copy {
@@ -99,7 +102,8 @@ impl Marks {
         self.change(|stored| stored.unverified_below = stored.unverified_below.max(below))
     }
 
-    /// Notes that the certificates from `first` up to `below` are verified. Without effect if unverified ones remain above them.
+    /// Notes that the certificates from `first` up to `below` are verified. Has no effect if
+    /// unverified certificates remain above them.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -127,15 +131,17 @@ impl Marks {
     /// When the file cannot be written.
     pub fn note_with_receipts(&self, blocks: &BlockRanges) -> Result<(), FileError> {
         self.change(|stored| {
-            let left = stored.without_receipts.without(blocks);
-            stored.without_receipts = left.coarsened(MAX_RANGES);
+            let remaining = stored.without_receipts.without(blocks);
+            stored.without_receipts = remaining.coarsened(MAX_RANGES);
         })
     }
 
+    /// Applies a change to the marks. Readers see it only once it is durable.
     fn change(&self, change: impl FnOnce(&mut Stored)) -> Result<(), FileError> {
-        let _writer = self.writer.lock();
+        let _writer = self.write_lock.lock();
         let mut next = self.stored.lock().clone();
         change(&mut next);
+
         if next != *self.stored.lock() {
             self.write(&next)?;
             *self.stored.lock() = next;

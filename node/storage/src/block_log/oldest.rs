@@ -1,4 +1,4 @@
-//! The lowest height from which on the log holds every block.
+//! The oldest height: the log holds every block from this height on.
 //!
 //! ```text
 //! oldest, oldest.copy: 97954
@@ -21,15 +21,15 @@ use crate::Access;
 const FILES: [&str; 2] = ["oldest", "oldest.copy"];
 const MAX_FILE_BYTES: u64 = 32;
 
-/// See the [module](self).
+/// The oldest height, in memory and in its two files.
 #[derive(Debug)]
-pub(super) struct Oldest {
+pub(super) struct OldestHeight {
     paths: [PathBuf; 2],
     access: Access,
     height: AtomicU64,
 }
 
-impl Oldest {
+impl OldestHeight {
     /// Returns the height that is stored in a directory, unless a file is missing or damaged, or
     /// the two differ.
     pub(super) fn stored(dir: &Path) -> Option<Height> {
@@ -41,7 +41,7 @@ impl Oldest {
         first.filter(|_| first == copy).map(Height)
     }
 
-    /// Starts at a height, without storing it.
+    /// Creates the value in memory, without writing the files.
     pub(super) fn new(dir: &Path, access: Access, height: Height) -> Self {
         Self {
             paths: FILES.map(|name| dir.join(name)),
@@ -54,7 +54,7 @@ impl Oldest {
         Height(self.height.load(Ordering::Acquire))
     }
 
-    /// Stores another height; durable when it returns.
+    /// Stores a new height, which is durable when this returns.
     pub(super) fn set(&self, height: Height) -> Result<(), FileError> {
         let text = height.0.to_string();
         for path in &self.paths {

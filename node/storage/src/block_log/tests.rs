@@ -82,7 +82,7 @@ fn filled_compressing(dir: &Path, first: u64) -> Vec<u64> {
 }
 
 #[test]
-fn a_checkpoint_never_stands_above_records_that_a_power_failure_takes() {
+fn a_checkpoint_never_covers_unsynced_records() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = open(dir.path(), 0, 0);
     append(&log, 2, true);
@@ -97,7 +97,7 @@ fn a_checkpoint_never_stands_above_records_that_a_power_failure_takes() {
 }
 
 #[test]
-fn blocks_come_back_with_and_without_a_checkpoint() {
+fn blocks_survive_reopening_with_and_without_a_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let ends = filled(dir.path());
     for checkpoint in [0, 1, 17, 39, 40] {
@@ -162,7 +162,7 @@ fn tear_tail(first_compressed: u64) {
 }
 
 #[test]
-fn a_damaged_block_is_named_and_repaired() {
+fn a_damaged_block_is_reported_and_repaired() {
     for first_compressed in [NEVER, 1, 12, 13] {
         damage_and_repair(first_compressed);
     }
@@ -231,7 +231,7 @@ fn damage_and_repair(first_compressed: u64) {
 }
 
 #[test]
-fn newer_blocks_are_not_written_again_for_each_older_one_that_goes() {
+fn pruning_backfilled_blocks_does_not_keep_rewriting_newer_ones() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = open(dir.path(), 0, 0);
     let fetched_later = (1..=200).rev();
@@ -249,7 +249,7 @@ fn newer_blocks_are_not_written_again_for_each_older_one_that_goes() {
 }
 
 #[test]
-fn old_segments_go_and_chosen_blocks_stay() {
+fn pruning_removes_old_segments_and_keeps_chosen_blocks() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
     let (log, _) = open(dir.path(), 40, 0);

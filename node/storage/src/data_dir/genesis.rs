@@ -1,8 +1,10 @@
 //! The genesis document in a data directory.
 //!
-//! The document stays as it was received, so that the state of block 0 can be built again. What follows from it lies in a
-//! small record beside it: a document with millions of accounts is read when it is new or has changed, not at each start.
-//! Damage that leaves its size and time stamp alone is found by [`DataDir::scrub_genesis`].
+//! The document stays as it was received, so that the state of block 0 can be built again. Its
+//! *head* (the document without the accounts, and values derived from them) is cached in a small
+//! record. So a document with millions of accounts is read only when it is new or has changed, not
+//! at each start. [`DataDir::scrub_genesis`] finds damage that leaves the document's size and
+//! modification time unchanged.
 
 use std::{
     fs::File,
@@ -29,15 +31,15 @@ use crate::{
     },
 };
 
-const GENESIS: &str = "genesis.json";
-/// Name of the file with a summary of the genesis, where the document is not there.
-const SUMMARY: &str = "genesis.summary.json";
+const GENESIS_FILE: &str = "genesis.json";
+/// The name of the file with a summary of the genesis, which stands in for a missing document.
+const SUMMARY_FILE: &str = "genesis.summary.json";
 const SUMMARY_ADVICE: &str = "remove it: the registry gives it again";
 /// Name of the file with the hash of the genesis document.
-const GENESIS_HASH: &str = "genesis.hash";
+const GENESIS_HASH_FILE: &str = "genesis.hash";
 const GENESIS_ADVICE: &str = "replace both files by those of another node of this chain";
-/// Name of the small record with what follows from the document.
-const HEAD: &str = "genesis";
+/// The name of the small record that caches the [`GenesisHead`].
+const HEAD_RECORD: &str = "genesis";
 
 /// A [`GenesisHead`] as it is stored.
 #[derive(Serialize, Deserialize)]
@@ -46,14 +48,14 @@ struct StoredHead {
     hash: Hash,
     state_root: Hash,
     funds: Funds,
-    /// The text up to the end of the accounts; earlier releases did not keep it.
+    /// The hashed text up to the end of the accounts. Earlier releases did not store it.
     #[serde(default)]
     accounts: Option<HashedPrefix>,
-    /// The document in the directory when it was read.
+    /// The stamp that the directory's own document had when it was read.
     own: Stamp,
-    /// The file that it was copied from, or that was found to be the same.
+    /// The stamp of the file that the document was copied from, or was found to equal.
     given: Option<Stamp>,
-    /// Earlier releases did not keep it.
+    /// Earlier releases did not store this field.
     #[serde(default)]
     integrity: Integrity,
 }
@@ -64,9 +66,17 @@ struct StoredHead {
 enum Integrity {
     #[default]
     Unknown,
-    /// With this CRC-32C they had the hash of the chain.
+    /// The bytes had this CRC-32C when they were found to match the chain's genesis hash.
     Intact(u32),
     Damaged,
+}
+
+/// The decoded content of a [`StoredHead`].
+struct CachedHead {
+    head: GenesisHead,
+    /// The stamp of the file that the document was taken from.
+    source_stamp: Option<Stamp>,
+    integrity: Integrity,
 }
 
 /// Returns the CRC-32C of a file.
@@ -77,7 +87,7 @@ fn checksum(path: &Path) -> Result<u32, FileError> {
 }
 
 impl DataDir {
-    /// The genesis document, once there is one.
+    /// Returns the genesis document, once there is one.
     ///
     /// # Errors
     /// When it cannot be read or is invalid.
@@ -90,18 +100,19 @@ impl DataDir {
             path: path.clone(),
             source,
         })?;
-        self.check_written(path, document.hash())?;
+        self.check_stored_hash(path, document.hash())?;
         Ok(Some(document))
     }
 
-    /// Returns what receipt proofs show of this directory's genesis. Only the head of an early release needs the document for that.
+    /// Returns the excerpt of the genesis that receipt proofs include. Reads the document only if
+    /// an early release stored the head.
     pub fn genesis_excerpt(&self, head: &GenesisHead) -> Option<GenesisExcerpt> {
         GenesisExcerpt::of(&head.document, head.accounts.as_ref())
             .or_else(|| GenesisExcerpt::of(&self.genesis().ok()??, None))
     }
 
-    /// Stores the genesis document as it was received; refuses one of another chain than that on
-    /// disk.
+    /// Stores the genesis document as it was received. Refuses it if the directory holds another
+    /// chain.
     ///
     /// # Errors
     /// When it is not a genesis document, is of another chain, or cannot be written.
@@ -111,31 +122,29 @@ impl DataDir {
             path: path.clone(),
             source,
         })?;
+
         match self.genesis_head()? {
-            Some(own) => {
-                self.check_chain(&own.document, &document)?;
-                Ok(document)
-            }
+            Some(existing) => self.check_chain(&existing.document, &document)?,
             None => {
                 let hash = document.hash().to_string();
-                line::write(&self.path.join(GENESIS_HASH), &hash)?;
+                line::write(&self.path.join(GENESIS_HASH_FILE), &hash)?;
                 write_atomic(&path, raw)?;
-                Ok(document)
             }
         }
+        Ok(document)
     }
 
-    /// Reads the hash of the genesis in a directory without locking it or reading the document, for tools.
+    /// Reads the genesis hash of a directory without locking it or reading the document, for tools.
     ///
     /// # Errors
     /// When the file with the hash is damaged.
     pub fn genesis_hash_in(dir: &Path) -> Result<Option<Hash>, DataDirError> {
-        line::read(&dir.join(GENESIS_HASH), GENESIS_ADVICE)
+        line::read(&dir.join(GENESIS_HASH_FILE), GENESIS_ADVICE)
     }
 
-    /// Path of the genesis document.
+    /// Returns the path of the genesis document.
     pub fn genesis_path(&self) -> PathBuf {
-        self.path.join(GENESIS)
+        self.path.join(GENESIS_FILE)
     }
 
     /// Returns whether a directory may hold blocks, even if it has lost its genesis.
@@ -145,12 +154,13 @@ impl DataDir {
 
     /// Returns whether a directory holds a genesis, or its summary.
     pub fn has_genesis_in(dir: &Path) -> bool {
-        [GENESIS, SUMMARY]
+        [GENESIS_FILE, SUMMARY_FILE]
             .iter()
             .any(|name| dir.join(name).exists())
     }
 
-    /// Returns the genesis without its accounts, once there is one. Reads the document only if it has changed.
+    /// Returns the genesis without its accounts, once there is one. Reads the document only if it
+    /// has changed.
     ///
     /// # Errors
     /// When it cannot be read or is invalid.
@@ -158,72 +168,81 @@ impl DataDir {
         let path = self.genesis_path();
         if !path.exists() {
             let summary = self.summary()?;
-            return summary.map(|summary| self.head_of(&summary)).transpose();
+            return summary
+                .map(|summary| self.head_from_summary(&summary))
+                .transpose();
         }
-        let own = Stamp::of(&path)?;
-        if let Some((head, _, integrity)) = self.stored_head()
-            && head.stamp == own
-            && integrity != Integrity::Damaged
+
+        let current_stamp = Stamp::of(&path)?;
+        if let Some(cached) = self.cached_head()
+            && cached.head.stamp == current_stamp
+            && cached.integrity != Integrity::Damaged
         {
-            self.check_written(path, head.document.hash())?;
-            return Ok(Some(head));
+            self.check_stored_hash(path, cached.head.document.hash())?;
+            return Ok(Some(cached.head));
         }
+
         self.read_document(None).map(Some)
     }
 
-    /// Reads the genesis document from disk, if there is one, and compares it with its checksum. It is parsed only if the
-    /// checksum differs or is missing.
+    /// Reads the genesis document from disk, if there is one, and compares it with its checksum.
+    /// Parses the document only if the checksum differs or is missing.
     ///
     /// # Errors
-    /// When the disk fails, or the document is damaged. Then [`Self::genesis_head`] fails too, until the file is replaced.
+    /// When the disk fails, or the document is damaged. After damage, [`Self::genesis_head`] fails
+    /// too, until the file is replaced.
     pub fn scrub_genesis(&self) -> Result<(), DataDirError> {
         let path = self.genesis_path();
-        let Some((head, given, integrity)) = self.stored_head().filter(|_| path.exists()) else {
+        let Some(cached) = self.cached_head().filter(|_| path.exists()) else {
             return Ok(());
         };
-        if integrity == Integrity::Intact(checksum(&path)?) {
+        if cached.integrity == Integrity::Intact(checksum(&path)?) {
             return Ok(());
         }
-        let read = self.read_document(given);
+
+        let read = self.read_document(cached.source_stamp);
         if let Err(DataDirError::Damaged { .. }) = read {
-            self.store_head(&head, given, Integrity::Damaged)?;
+            self.store_head(&cached.head, cached.source_stamp, Integrity::Damaged)?;
         }
         read.map(drop)
     }
 
-    /// Parses the document in the directory, checks its hash, and stores what follows from it.
-    fn read_document(&self, given: Option<Stamp>) -> Result<GenesisHead, DataDirError> {
+    /// Parses the document in the directory, checks its hash, and caches its head.
+    fn read_document(&self, source_stamp: Option<Stamp>) -> Result<GenesisHead, DataDirError> {
         let path = self.genesis_path();
-        // Taken first, so that later damage does not become part of it.
+        // Compute the checksum before the document is verified, so that damage that happens
+        // afterwards is not recorded as intact.
         let intact = Integrity::Intact(checksum(&path)?);
-        let head =
-            read_genesis(&path, &self.access.scratch_dir(&self.path)).map_err(
-                |error| match error.why {
-                    GenesisFileFault::File(_) | GenesisFileFault::Store(_) => error.into(),
-                    // The document was good when it was stored: an operator has nothing to correct in it.
-                    why => DataDirError::Damaged {
-                        path: path.clone(),
-                        why: why.to_string(),
-                        advice: GENESIS_ADVICE,
-                    },
-                },
-            )?;
-        self.check_written(path, head.document.hash())?;
+
+        let scratch = self.access.scratch_dir(&self.path);
+        let head = read_genesis(&path, &scratch).map_err(|error| match error.why {
+            GenesisFileFault::File(_) | GenesisFileFault::Store(_) => error.into(),
+            // The document was valid when it was stored, so a fault in it is damage, and not a
+            // mistake that an operator could correct.
+            why => DataDirError::Damaged {
+                path: path.clone(),
+                why: why.to_string(),
+                advice: GENESIS_ADVICE,
+            },
+        })?;
+        self.check_stored_hash(path, head.document.hash())?;
         if self.access == Access::ReadOnly {
             return Ok(head);
         }
+
         if Self::genesis_hash_in(&self.path)?.is_none() {
-            // Release 6eadb4c did not write it.
+            // Release 6eadb4c did not write the file with the hash.
             let hash = head.document.hash().to_string();
-            line::write(&self.path.join(GENESIS_HASH), &hash)?;
+            line::write(&self.path.join(GENESIS_HASH_FILE), &hash)?;
         }
-        self.store_head(&head, given, intact)?;
+        self.store_head(&head, source_stamp, intact)?;
         Ok(head)
     }
 
-    /// Checks that the hash of the genesis in a file is the one that was written when it was stored.
-    fn check_written(&self, path: PathBuf, found: Hash) -> Result<(), DataDirError> {
-        let written: Option<Hash> = line::read(&self.path.join(GENESIS_HASH), GENESIS_ADVICE)?;
+    /// Checks that `found`, the hash of the genesis at `path`, matches `genesis.hash`, if it
+    /// exists.
+    fn check_stored_hash(&self, path: PathBuf, found: Hash) -> Result<(), DataDirError> {
+        let written: Option<Hash> = line::read(&self.path.join(GENESIS_HASH_FILE), GENESIS_ADVICE)?;
         match written.filter(|hash| *hash != found) {
             None => Ok(()),
             Some(hash) => Err(DataDirError::Damaged {
@@ -236,47 +255,49 @@ impl DataDir {
 
     /// Reads the summary of the genesis, if there is one.
     fn summary(&self) -> Result<Option<GenesisSummary>, DataDirError> {
-        let path = self.path.join(SUMMARY);
+        let path = self.path.join(SUMMARY_FILE);
         let Some(text) = read_if_there(&path, MAX_GENESIS_BYTES)? else {
             return Ok(None);
         };
-        let read = serde_json::from_slice(&text);
-        read.map(Some).map_err(|error| DataDirError::Damaged {
-            path,
-            why: error.to_string(),
-            advice: SUMMARY_ADVICE,
-        })
+        serde_json::from_slice(&text)
+            .map(Some)
+            .map_err(|error| DataDirError::Damaged {
+                path,
+                why: error.to_string(),
+                advice: SUMMARY_ADVICE,
+            })
     }
 
-    fn head_of(&self, summary: &GenesisSummary) -> Result<GenesisHead, DataDirError> {
-        let path = self.path.join(SUMMARY);
+    fn head_from_summary(&self, summary: &GenesisSummary) -> Result<GenesisHead, DataDirError> {
+        let path = self.path.join(SUMMARY_FILE);
         let head = GenesisHead::from_summary(summary, Stamp::of(&path)?);
         let head = head.map_err(|why: SummaryFault| DataDirError::Damaged {
             path: path.clone(),
             why: why.to_string(),
             advice: SUMMARY_ADVICE,
         })?;
-        self.check_written(path, head.document.hash())?;
+        self.check_stored_hash(path, head.document.hash())?;
         Ok(head)
     }
 
-    /// Stores the summary of a genesis in a directory that has none: the node takes over the state of a peer, and needs no
-    /// accounts. [`Self::take_genesis`] adds the document.
+    /// Stores the summary of a genesis in a directory that has no genesis. That is enough for a
+    /// node that joins by state sync, since it needs no accounts. [`Self::take_genesis`] adds the
+    /// document.
     ///
     /// # Errors
-    /// When it is not that of a genesis, or cannot be written.
+    /// When the summary is invalid, or cannot be written.
     pub fn set_summary(&self, summary: &GenesisSummary) -> Result<GenesisHead, DataDirError> {
         let hash = summary.hash().to_string();
-        line::write(&self.path.join(GENESIS_HASH), &hash)?;
+        line::write(&self.path.join(GENESIS_HASH_FILE), &hash)?;
         let text = serde_json::to_vec(summary).expect("its fields have text for names");
-        write_atomic(&self.path.join(SUMMARY), &text)?;
-        self.head_of(summary)
+        write_atomic(&self.path.join(SUMMARY_FILE), &text)?;
+        self.head_from_summary(summary)
     }
 
     /// Gives another data directory the genesis of this one, if there is one.
     ///
     /// # Errors
-    /// When one of them cannot be read, or the other one cannot be written.
+    /// When either directory cannot be read, or `other` cannot be written.
     pub fn give_genesis(&self, other: &Self) -> Result<(), DataDirError> {
         let Some(head) = self.genesis_head()? else {
             return Ok(());
@@ -287,64 +308,73 @@ impl DataDir {
         }
     }
 
-    /// Returns the genesis of this directory if it was taken from the file at `path`, which has not changed since then.
+    /// Returns the genesis of this directory if it was taken from the file at `path`, and that file
+    /// has not changed since.
     ///
     /// # Errors
     /// When the directory or the file cannot be read.
     pub fn genesis_taken_from(&self, path: &Path) -> Result<Option<GenesisHead>, DataDirError> {
-        let given = Stamp::of(path)?;
-        match self.stored_head() {
-            Some((_, Some(last), _)) if last == given => self.genesis_head(),
+        let current_stamp = Stamp::of(path)?;
+        match self.cached_head() {
+            Some(cached) if cached.source_stamp == Some(current_stamp) => self.genesis_head(),
             _ => Ok(None),
         }
     }
 
-    /// Stores the genesis document in the file at `path`, of which `head` was read; refuses one of another chain than that
-    /// on disk.
+    /// Copies the genesis document at `path` into this directory. `head` must have been read from
+    /// that file. Refuses the document if the directory holds another chain.
     ///
     /// # Errors
     /// When it is of another chain, has changed since it was read, or cannot be written.
     pub fn take_genesis(&self, path: &Path, head: &GenesisHead) -> Result<(), DataDirError> {
-        let known = self.genesis_head()?;
-        if let Some(known) = &known {
-            self.check_chain(&known.document, &head.document)?;
+        let existing = self.genesis_head()?;
+        if let Some(existing) = &existing {
+            self.check_chain(&existing.document, &head.document)?;
         }
-        let (own, integrity) = match known.filter(|_| self.genesis_path().exists()) {
-            // The copy was not read: a new checksum could hide damage.
-            Some(own) => {
-                let integrity = self.stored_head().map(|(.., integrity)| integrity);
-                (own, integrity.unwrap_or_default())
+
+        let (own_head, integrity) = match existing.filter(|_| self.genesis_path().exists()) {
+            // The directory has the document already. Keep its recorded integrity: this copy was
+            // not verified, so a new checksum could hide damage.
+            Some(own_head) => {
+                let integrity = self.cached_head().map(|cached| cached.integrity);
+                (own_head, integrity.unwrap_or_default())
             }
             None => {
-                let (own, hash) = (self.genesis_path(), head.document.hash().to_string());
-                line::write(&self.path.join(GENESIS_HASH), &hash)?;
-                copy_text(path, &own)?;
+                let own_path = self.genesis_path();
+                let hash = head.document.hash().to_string();
+                line::write(&self.path.join(GENESIS_HASH_FILE), &hash)?;
+                copy_text(path, &own_path)?;
+
+                // If the source has changed since `head` was read, the copy may not match `head`.
                 if !head.is_of(path)? {
-                    remove_if_there(&own)?;
+                    remove_if_there(&own_path)?;
                     return Err(DataDirError::Damaged {
                         path: path.to_owned(),
                         why: "it changed while it was read".to_owned(),
                         advice: "start the node again when the file is complete",
                     });
                 }
+
                 let copied = GenesisHead {
-                    stamp: Stamp::of(&own)?,
+                    stamp: Stamp::of(&own_path)?,
                     ..head.clone()
                 };
-                (copied, Integrity::Intact(checksum(&own)?))
+                (copied, Integrity::Intact(checksum(&own_path)?))
             }
         };
-        self.store_head(&own, Some(head.stamp), integrity)
+
+        self.store_head(&own_head, Some(head.stamp), integrity)
     }
 
-    /// Reads the small record: the genesis, the stamp of the file that it was taken from, and the state of the copy. One that is
-    /// damaged, or of another version of the program, counts as none, since it is made of the document.
-    fn stored_head(&self) -> Option<(GenesisHead, Option<Stamp>, Integrity)> {
+    /// Reads the cached head. Returns `None` if the record is damaged or comes from another
+    /// release, since it can be rebuilt from the document.
+    fn cached_head(&self) -> Option<CachedHead> {
         let warn = |_: &DataDirError| {
             tracing::warn!("records/genesis: unreadable; rebuilding it from the document");
         };
-        let bytes = self.record(HEAD).inspect_err(warn).ok()??;
+        let bytes = self.record(HEAD_RECORD).inspect_err(warn).ok()??;
         let stored: StoredHead = serde_json::from_slice(&bytes).ok()?;
+
         let head = GenesisHead {
             document: GenesisDocument::without_alloc(stored.document, stored.hash).ok()?,
             state_root: B256::from(stored.state_root.0),
@@ -352,13 +382,17 @@ impl DataDir {
             accounts: stored.accounts,
             stamp: stored.own,
         };
-        Some((head, stored.given, stored.integrity))
+        Some(CachedHead {
+            head,
+            source_stamp: stored.given,
+            integrity: stored.integrity,
+        })
     }
 
     fn store_head(
         &self,
         head: &GenesisHead,
-        given: Option<Stamp>,
+        source_stamp: Option<Stamp>,
         integrity: Integrity,
     ) -> Result<(), DataDirError> {
         let stored = StoredHead {
@@ -368,14 +402,14 @@ impl DataDir {
             funds: head.funds,
             accounts: head.accounts.clone(),
             own: head.stamp,
-            given,
+            given: source_stamp,
             integrity,
         };
         let bytes = serde_json::to_vec(&stored).expect("its fields have text for names");
-        self.write_record(HEAD, &bytes)
+        self.write_record(HEAD_RECORD, &bytes)
     }
 
-    /// Checks that another document is of the chain in this directory, whose own one is `own`.
+    /// Checks that `other` describes the same chain as `own`, the genesis of this directory.
     ///
     /// # Errors
     /// When it is of another chain.
@@ -387,11 +421,14 @@ impl DataDir {
         if own.hash() == other.hash() {
             return Ok(());
         }
-        let name = |of: &GenesisDocument| format!("{} (genesis {})", of.chain().id, of.hash());
+
+        let describe = |genesis: &GenesisDocument| {
+            format!("{} (genesis {})", genesis.chain().id, genesis.hash())
+        };
         Err(DataDirError::OtherChain {
             path: self.path.clone(),
-            found: name(own),
-            expected: name(other),
+            found: describe(own),
+            expected: describe(other),
         })
     }
 }

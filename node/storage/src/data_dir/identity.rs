@@ -9,7 +9,7 @@ use axolotl_common::{
 use axolotl_files::{At, read_if_there};
 use zeroize::Zeroizing;
 
-use super::{DataDirError, MAX_LINE_BYTES, RESTORE, VolumeIdentity, read_line};
+use super::{DataDirError, MAX_LINE_BYTES, RESTORE_ADVICE, VolumeIdentity, read_line};
 
 /// Name of the file with the node's key.
 pub(super) const KEY_FILE: &str = "node.key";
@@ -18,18 +18,19 @@ fn damaged(dir: &Path, name: &str, why: String) -> DataDirError {
     DataDirError::Damaged {
         path: dir.join(name),
         why,
-        advice: RESTORE,
+        advice: RESTORE_ADVICE,
     }
 }
 
-/// Reads the key, and checks that it is that of the volume.
+/// Reads the key, and checks that it matches the public key of the volume.
 pub(super) fn read_identity(
     dir: &Path,
     password: Option<&str>,
 ) -> Result<(KeyPair, VolumeIdentity), DataDirError> {
     let path = dir.join(KEY_FILE);
-    let text = read_line(&path)?.map(Zeroizing::new);
-    let text = text.ok_or_else(|| damaged(dir, KEY_FILE, "it is missing".into()))?;
+    let text = read_line(&path)?
+        .map(Zeroizing::new)
+        .ok_or_else(|| damaged(dir, KEY_FILE, "it is missing".into()))?;
     let key = key_file::read(&text, password).map_err(|fault| match fault {
         KeyFileFault::Malformed => damaged(dir, KEY_FILE, fault.to_string()),
         KeyFileFault::NeedsPassword | KeyFileFault::Decrypt(_) => DataDirError::Key {
@@ -43,6 +44,7 @@ pub(super) fn read_identity(
             "there is a password for the key, but the key is not encrypted; stop the node and run `axolotl keys encrypt`"
         );
     }
+
     // The mode of a key file that others can read is corrected, not refused, since a copied
     // directory easily loses its modes.
     let mode = std::fs::metadata(&path)
@@ -58,6 +60,7 @@ pub(super) fn read_identity(
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
             .at("set the mode of", &path)?;
     }
+
     let identity = read_volume(dir)?;
     if identity.public_key != key.public() {
         let why = format!(

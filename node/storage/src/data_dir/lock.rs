@@ -12,11 +12,11 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::DataDirError;
 
-const LOCK: &str = "lock";
+const LOCK_FILE: &str = "lock";
 
 /// Takes the lock, and writes this process's pid into it.
 pub(super) fn exclusive(dir: &Path) -> Result<File, DataDirError> {
-    let path = dir.join(LOCK);
+    let path = dir.join(LOCK_FILE);
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -26,6 +26,7 @@ pub(super) fn exclusive(dir: &Path) -> Result<File, DataDirError> {
         .open(&path)
         .at("open", &path)?;
     take(dir, &file, FlockOperation::NonBlockingLockExclusive)?;
+
     file.set_len(0)
         .and_then(|()| file.rewind())
         .and_then(|()| writeln!(file, "{}", std::process::id()))
@@ -35,7 +36,7 @@ pub(super) fn exclusive(dir: &Path) -> Result<File, DataDirError> {
 
 /// Takes the lock without a write. A directory that has lost its lock file stays unlocked.
 pub(super) fn shared(dir: &Path) -> Result<File, DataDirError> {
-    let path = dir.join(LOCK);
+    let path = dir.join(LOCK_FILE);
     let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => File::open(dir).at("open", dir)?,
         opened => opened.at("open", &path)?,
@@ -48,17 +49,22 @@ fn take(dir: &Path, file: &File, operation: FlockOperation) -> Result<(), DataDi
     match flock(file, operation) {
         Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::Locked {
             path: dir.to_owned(),
-            pid: holder(file),
+            pid: describe_holder(file),
         }),
-        taken => Ok(taken.map_err(io::Error::from).at("lock", &dir.join(LOCK))?),
+        taken => Ok(taken
+            .map_err(io::Error::from)
+            .at("lock", &dir.join(LOCK_FILE))?),
     }
 }
 
-fn holder(file: &File) -> String {
-    // An inspection leaves the pid of the last node in the file, and that pid may be another process by now.
+/// Returns who holds the lock, for an error message: a node's pid, or an inspection.
+fn describe_holder(file: &File) -> String {
+    // If a shared lock is possible, the holder is an inspection. The file then still has the pid of
+    // the last node, which may belong to an unrelated process.
     if flock(file, FlockOperation::NonBlockingLockShared).is_ok() {
         return "(an export or a restore)".to_owned();
     }
+
     let mut pid = String::new();
     match (file.take(32).read_to_string(&mut pid), pid.trim()) {
         (Ok(_), digits) if !digits.is_empty() => digits.to_owned(),

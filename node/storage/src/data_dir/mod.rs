@@ -47,24 +47,29 @@ use serde::{Deserialize, Serialize};
 use self::identity::{KEY_FILE, read_identity, read_volume};
 use super::{Access, genesis_file::GenesisFileError};
 
-/// Version of the formats in a new data directory. Nodes announce it, so an upgrade is not rolled back past a change of it.
+/// The format version of a new data directory. Nodes announce it, so that an upgrade is not rolled
+/// back past a change of format.
 pub const FORMAT_VERSION: u32 = 1;
-/// Version of a directory that may hold compressed blocks and the short index. Only the chain brings it about, never an upgrade.
+/// The version of a directory that may hold compressed blocks and the short index. A directory gets
+/// it only when its chain requires release 0.6, never by an upgrade alone.
 const COMPACT_FORMAT_VERSION: u32 = 2;
-/// Version of a directory whose chain requires release 0.7, and so may hold records with motions.
+/// The version of a directory whose chain requires release 0.7, and so may hold epoch records with
+/// motions (changes that the owners have approved).
 pub const NEWEST_FORMAT_VERSION: u32 = 3;
-/// Largest genesis document that is held in memory; [`genesis_file`](crate::genesis_file) reads larger ones.
+/// The size of the largest genesis document that is held in memory.
+/// [`genesis_file`](crate::genesis_file) reads larger ones.
 pub const MAX_GENESIS_BYTES: u64 = 64 << 20;
-/// Largest small record.
+/// The maximum size of a small record, which is a file in `records/`.
 pub const MAX_RECORD_BYTES: u64 = 16 << 20;
-/// Largest of the files of one line.
+/// The maximum size of a one-line file, such as `version` or `label`.
 const MAX_LINE_BYTES: u64 = 4 << 10;
 const RECORD_MAGIC: &[u8; 4] = b"AXR1";
-/// Name of the small record that says how the node's chain contradicts a record of the authority. A directory with it
-/// votes no more, until an operator removes it.
+/// The name of the small record that says how the node's chain contradicts an epoch record. A node
+/// with this record does not vote until an operator removes it.
 pub const CONFLICT_RECORD: &str = "conflict";
 
-/// What belongs to the chain, and to no key: everything else says what a node has signed or promised.
+/// The files that belong to the chain rather than to the node's key. The other files say what the
+/// node has signed or promised.
 const CHAIN_FILES: [&str; 3] = ["epochs", "state.redb", "blocks"];
 
 /// Why a data directory cannot be used.
@@ -84,10 +89,11 @@ pub enum DataDirError {
         /// Contents of the lock file.
         pid: String,
     },
-    /// A newer program wrote it, or a flipped bit made another number of its version, which has no checksum.
+    /// A newer release wrote the directory, or a bit flipped in its `version` file, which has no
+    /// checksum.
     #[error(
         "{} has format version {found}, this binary supports up to {NEWEST_FORMAT_VERSION}; use a newer release. \
-         If none has used the directory, its file `version` is damaged: {RESTORE}",
+         If none has used the directory, its file `version` is damaged: {RESTORE_ADVICE}",
         path.display()
     )]
     Newer {
@@ -171,7 +177,8 @@ pub struct DataDir {
     log_matches_volume: bool,
 }
 
-const RESTORE: &str = "if the chain runs without this node, give it a new data directory; otherwise keep this one, which may hold the \
+/// The advice for an operator whose data directory is damaged.
+const RESTORE_ADVICE: &str = "if the chain runs without this node, give it a new data directory; otherwise keep this one, which may hold the \
     last blocks, and run `axolotl restore --dry-run`";
 
 impl DataDir {
@@ -183,8 +190,8 @@ impl DataDir {
         Self::open_with(path, None)
     }
 
-    /// As [`Self::open`], with the password of the key. A new key is encrypted with it; one that is there in clear stays
-    /// so.
+    /// Opens a directory like [`Self::open`], with the password of the key. A new key is encrypted
+    /// with the password. An existing unencrypted key stays unencrypted.
     ///
     /// # Errors
     /// As [`Self::open`], and when the password is wrong.
@@ -193,8 +200,9 @@ impl DataDir {
         let lock = lock::exclusive(path)?;
         match read_line(&path.join("version"))? {
             Some(text) => check_version(path, &text)?,
-            None => first_use(path, password)?,
+            None => initialize(path, password)?,
         }
+
         let (key, identity) = read_identity(path, password)?;
         let log_matches_volume = commitments::check(path, identity.volume_id, Access::ReadWrite)?;
 
@@ -202,6 +210,7 @@ impl DataDir {
         line::write(&path.join("incarnation"), &incarnation.to_string())?;
         let label = Self::label_in(path)?;
         let was_stopped = remove_if_there(&path.join("stopped"))?;
+
         Ok(Self {
             path: path.to_owned(),
             lock,
@@ -215,12 +224,12 @@ impl DataDir {
         })
     }
 
-    /// Locks the directory of a stopped node against a start, and changes nothing in it.
+    /// Opens the directory of a stopped node read-only, and locks it so that no node can start.
     ///
     /// # Errors
     /// As [`Self::open_with`].
     pub fn inspect(path: &Path, password: Option<&str>) -> Result<Self, DataDirError> {
-        let anonymous = Self::inspect_without_key(path)?;
+        let without_key = Self::inspect_without_key(path)?;
         check_version(path, &read_line(&path.join("version"))?.unwrap_or_default())?;
         let (key, VolumeIdentity { volume_id, .. }) = read_identity(path, password)?;
         Ok(Self {
@@ -229,20 +238,24 @@ impl DataDir {
             incarnation: last_incarnation(path)?,
             label: Self::label_in(path)?,
             log_matches_volume: commitments::check(path, volume_id, Access::ReadOnly)?,
-            ..anonymous
+            ..without_key
         })
     }
 
-    /// As [`Self::inspect`], where the key is destroyed or damaged. The directory gets an identity that no epoch names.
+    /// Opens a directory like [`Self::inspect`], for when the key is destroyed or damaged. The
+    /// result has a random identity, which no epoch names.
     ///
     /// # Errors
     /// When a node uses it, or a newer program wrote it.
     pub fn inspect_without_key(path: &Path) -> Result<Self, DataDirError> {
         let lock = lock::shared(path)?;
+
+        // Tolerate a missing or damaged version, but not the format of a newer release.
         let version = read_line(&path.join("version"))?.unwrap_or_default();
         if let Err(newer @ DataDirError::Newer { .. }) = check_version(path, &version) {
             return Err(newer);
         }
+
         Ok(Self {
             path: path.to_owned(),
             lock,
@@ -256,8 +269,9 @@ impl DataDir {
         })
     }
 
-    /// Reads key and volume id without locking or changing anything, for tools. The public half of an encrypted key is
-    /// that of the volume, and only a start of the node proves it.
+    /// Reads the public key and the volume id without locking or changing anything, for tools. If
+    /// the key is encrypted, the public key comes from `volume.json`, and only a start of the node
+    /// proves that the two match.
     ///
     /// # Errors
     /// When the path is not a data directory, or is damaged.
@@ -272,7 +286,7 @@ impl DataDir {
         }
     }
 
-    /// Reads the node's key without locking the directory, which takes a write.
+    /// Reads the node's key without locking the directory, because locking needs a write.
     ///
     /// # Errors
     /// When the path is not a data directory, is damaged, or the password is wrong.
@@ -289,7 +303,8 @@ impl DataDir {
         line::read(&path.join("label"), advice)
     }
 
-    /// Writes the key of a stopped node again: encrypted with the password `new`, or in clear.
+    /// Rewrites the key of a stopped node, encrypted with the password `new`, or unencrypted if
+    /// `new` is `None`.
     ///
     /// # Errors
     /// When a process uses the directory, `old` does not decrypt the key, or a write fails.
@@ -304,48 +319,55 @@ impl DataDir {
         Ok(identity)
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether the directory, or what a restart needs of it, was deleted or replaced since it was opened. Open files still take
-    /// writes, but nothing outlasts this process.
+    /// Returns whether the directory, or a part that a restart needs, was deleted or replaced since
+    /// it was opened. Open files then still accept writes, but nothing outlasts this process.
     pub fn has_vanished(&self) -> bool {
-        let named = |name| std::fs::metadata(self.path.join(name));
-        let is_missing =
-            |name| named(name).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
-        let is_replaced = matches!((self.lock.metadata(), named("lock")), (Ok(open), Ok(now)) if (open.dev(), open.ino()) != (now.dev(), now.ino()));
+        let metadata_of = |name| std::fs::metadata(self.path.join(name));
+        let is_missing = |name| {
+            metadata_of(name).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        };
+
+        // The directory was replaced if its lock file is not the one that this process has open.
+        let is_replaced = match (self.lock.metadata(), metadata_of("lock")) {
+            (Ok(held), Ok(on_disk)) => (held.dev(), held.ino()) != (on_disk.dev(), on_disk.ino()),
+            _ => false,
+        };
+
         is_replaced || [KEY_FILE, "consensus"].into_iter().any(is_missing)
     }
 
-    /// The node's key.
+    /// Returns the node's key.
     pub fn key(&self) -> &KeyPair {
         &self.key
     }
 
-    /// The volume id.
+    /// Returns the volume id.
     pub fn volume_id(&self) -> VolumeId {
         self.volume_id
     }
 
-    /// Starts of this directory, this one included.
+    /// Returns how often this directory has been started, including this start.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// Returns whether the consensus log is there and belongs to this volume. If not, the validator may
-    /// have forgotten votes and must sign nothing in an epoch that names this volume.
+    /// Returns whether the consensus log exists and belongs to this volume. If not, the validator
+    /// may have forgotten votes and must sign nothing in an epoch that names this volume.
     pub fn log_matches_volume(&self) -> bool {
         self.log_matches_volume
     }
 
-    /// Notes that a seal or promises were written, so that a later start misses them.
+    /// Records that a seal or promises were written, so that a later start notices their loss.
     ///
     /// # Errors
     /// When the note cannot be written.
     pub fn note_commitments(&self) -> Result<(), DataDirError> {
-        Ok(commitments::list(&self.path, self.access).map(drop)?)
+        Ok(commitments::update_expected(&self.path, self.access).map(drop)?)
     }
 
     /// Returns whether the last run ended with a clean exit.
@@ -361,7 +383,7 @@ impl DataDir {
         Ok(write_atomic(&self.path.join("stopped"), b"stopped\n")?)
     }
 
-    /// The label, once assigned.
+    /// Returns the label, once assigned.
     pub fn label(&self) -> Option<&NodeId> {
         self.label.as_ref()
     }
@@ -378,7 +400,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// A small record, if it was written.
+    /// Returns a small record, if it was written.
     ///
     /// # Errors
     /// When it cannot be read or its checksum is wrong.
@@ -395,6 +417,7 @@ impl DataDir {
         let Some(bytes) = read_if_there(&path, MAX_RECORD_BYTES + 8)? else {
             return Ok(None);
         };
+
         let payload = bytes
             .strip_prefix(RECORD_MAGIC)
             .and_then(|rest| rest.split_first_chunk::<4>())
@@ -404,7 +427,7 @@ impl DataDir {
             None => Err(DataDirError::Damaged {
                 path,
                 why: "checksum mismatch".into(),
-                advice: RESTORE,
+                advice: RESTORE_ADVICE,
             }),
         }
     }
@@ -420,6 +443,7 @@ impl DataDir {
             let why = format!("{} bytes, at most {MAX_RECORD_BYTES}", payload.len());
             return Err(std::io::Error::other(why)).at("write", &path)?;
         }
+
         create_private_dir(&self.path.join("records"))?;
         let mut bytes = RECORD_MAGIC.to_vec();
         bytes.extend_from_slice(&crc32c::crc32c(payload).to_le_bytes());
@@ -427,7 +451,7 @@ impl DataDir {
         Ok(write_atomic(&path, &bytes)?)
     }
 
-    /// Removes a small record; that is durable when this returns.
+    /// Removes a small record durably, and returns whether it existed.
     ///
     /// # Errors
     /// When the name is invalid or the file cannot be removed.
@@ -435,8 +459,8 @@ impl DataDir {
         Ok(remove_if_there(&record_path(&self.path, name)?)?)
     }
 
-    /// Moves blocks and state to another data directory, which has none, on the same file system. What this node has
-    /// signed and promised stays here.
+    /// Moves blocks and state to another data directory, which must have none and be on the same
+    /// file system. What this node has signed and promised stays here.
     ///
     /// # Errors
     /// When a file cannot be moved.
@@ -451,24 +475,25 @@ impl DataDir {
         Ok(sync_dir(&self.path)?)
     }
 
-    /// Directory of the consensus log.
+    /// Returns the directory of the consensus log.
     pub fn consensus_dir(&self) -> PathBuf {
         self.path.join("consensus")
     }
 
-    /// The peer book, which the network reads and writes. Nothing else depends on it.
+    /// Returns the path of the peer book, which only the network reads and writes.
     pub fn peers_path(&self) -> PathBuf {
         self.path.join("peers.json")
     }
 
-    /// The journal of the pool: read and written there. Not synced, and nothing else depends on it.
+    /// Returns the path of the txpool's journal, which only the txpool reads and writes. It is
+    /// never synced.
     pub fn pool_journal_path(&self) -> PathBuf {
         self.path.join("pool.journal")
     }
 }
 
-/// Makes the releases before `release` refuse a data directory; durable when this returns. Does nothing to a directory that holds
-/// only a chain.
+/// Raises the format version durably, so that releases before `release` refuse the directory. Does
+/// nothing to a directory that holds only a chain, and so has no `version` file.
 ///
 /// # Errors
 /// When the version cannot be read or written.
@@ -487,12 +512,12 @@ pub fn note_oldest_release(dir: &Path, release: OldestRelease) -> Result<(), Fil
 }
 
 fn record_path(dir: &Path, name: &str) -> Result<PathBuf, DataDirError> {
-    let fits = !name.is_empty()
+    let is_valid_name = !name.is_empty()
         && name.len() <= 64
         && name
             .bytes()
             .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    if fits {
+    if is_valid_name {
         Ok(dir.join("records").join(name))
     } else {
         Err(DataDirError::RecordName {
@@ -516,21 +541,22 @@ fn check_version(dir: &Path, text: &str) -> Result<(), DataDirError> {
         _ => Err(DataDirError::Damaged {
             path: dir.join("version"),
             why: format!("{text:?} is not a valid version"),
-            advice: RESTORE,
+            advice: RESTORE_ADVICE,
         }),
     }
 }
 
-/// Creates key, volume id and consensus log. The version file comes last: a directory without one
-/// was never used, unless it holds blocks.
-fn first_use(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
+/// Creates the key, the volume id and the consensus log. The `version` file comes last, so a
+/// directory without it was never used, unless it holds blocks.
+fn initialize(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
     if dir.join("blocks").exists() {
         return Err(DataDirError::Damaged {
             path: dir.join("version"),
             why: "it is missing, but there are blocks".into(),
-            advice: RESTORE,
+            advice: RESTORE_ADVICE,
         });
     }
+
     let key = KeyPair::generate();
     let identity = VolumeIdentity {
         volume_id: VolumeId::generate(),
@@ -541,27 +567,30 @@ fn first_use(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
     let json = serde_json::to_vec_pretty(&identity).map_err(|e| DataDirError::Damaged {
         path: dir.join("volume.json"),
         why: e.to_string(),
-        advice: RESTORE,
+        advice: RESTORE_ADVICE,
     })?;
     write_atomic(&dir.join("volume.json"), &json)?;
+
     create_private_dir(&dir.join("consensus"))?;
     super::consensus_log::ConsensusLog::open(&dir.join("consensus")).map_err(|e| {
         DataDirError::Damaged {
             path: dir.join("consensus"),
             why: e.to_string(),
-            advice: RESTORE,
+            advice: RESTORE_ADVICE,
         }
     })?;
     write_atomic(
-        &commitments::volume_copy(dir),
+        &commitments::volume_copy_path(dir),
         format!("{}\n", identity.volume_id).as_bytes(),
     )?;
+
     Ok(write_atomic(
         &dir.join("version"),
         format!("{FORMAT_VERSION}\n").as_bytes(),
     )?)
 }
 
+/// Returns the trimmed text of a small file, or `None` if the file does not exist.
 fn read_line(path: &Path) -> Result<Option<String>, FileError> {
     Ok(read_if_there(path, MAX_LINE_BYTES)?
         .map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))

@@ -24,7 +24,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn a_directory_keeps_who_it_is() {
+fn a_directory_keeps_its_identity_across_restarts() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("deep/data");
     let mut first = DataDir::open(&path).unwrap();
@@ -55,7 +55,7 @@ fn a_directory_keeps_who_it_is() {
 }
 
 #[test]
-fn a_second_process_learns_who_has_it() {
+fn a_second_process_learns_who_holds_the_lock() {
     let root = tempfile::tempdir().unwrap();
     let _first = DataDir::open(root.path()).unwrap();
     let error = DataDir::open(root.path()).unwrap_err().to_string();
@@ -64,7 +64,7 @@ fn a_second_process_learns_who_has_it() {
 }
 
 #[test]
-fn faults_are_named() {
+fn each_damaged_file_gives_a_specific_error() {
     let cases: [(&str, Option<&[u8]>, &str); 10] = [
         ("version", Some(b"4\n"), "newer release"),
         ("version", Some(b"x"), "not a valid version"),
@@ -329,7 +329,7 @@ fn a_summary_stands_for_a_genesis_until_the_document_comes() {
 }
 
 #[test]
-fn a_lost_log_seal_or_promise_is_missed_at_every_later_start() {
+fn a_lost_log_seal_or_promise_is_detected_at_every_later_start() {
     for lost in [
         "consensus/00000000000000000000.log",
         "consensus/kept",

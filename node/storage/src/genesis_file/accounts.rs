@@ -1,4 +1,4 @@
-//! The state of block 0 from accounts, code and slots that were sorted by their keys.
+//! Builds the state of block 0 from accounts, code and slots that were sorted by their keys.
 
 use alloy_primitives::{Address, B256, U256};
 use axolotl_files::{At, FileError};
@@ -14,10 +14,12 @@ use crate::{
     sorter::{Sorted, Sorter},
 };
 
-/// Memory of an account or a slot and its share of the tries' branches, beside its content.
-const ENTRY_BYTES: usize = 250;
+/// The memory that an account or a slot takes in addition to its content, including its share of
+/// the tries' branches.
+const ENTRY_OVERHEAD_BYTES: usize = 250;
 
-/// What a record is; after the key of its account.
+/// The kinds of record. The kind follows the account's key in the sort key, so an account sorts
+/// directly before its code and its slots.
 const ACCOUNT: u8 = 0;
 const CODE: u8 = 1;
 const SLOT: u8 = 2;
@@ -44,26 +46,34 @@ pub(super) fn add_slot(
     sorter.push(&key, &trimmed(&value))
 }
 
-/// Builds the state, hands it to `write` in parts that take about `batch_bytes` of memory, and returns its root.
+/// Builds the state, hands it to `write` in parts that take about `batch_bytes` of memory, and
+/// returns the state root.
 pub(super) fn build(
     mut records: Sorted,
     batch_bytes: usize,
     write: &mut dyn FnMut(&StateDiff) -> Result<(), GenesisFileFault>,
 ) -> Result<B256, GenesisFileFault> {
     let mut builder = StateBuilder::default();
-    let (mut address, mut account) = (Address::ZERO, Account::default());
-    let mut last = Vec::new();
-    let mut bytes = 0;
+    // The account that was read last. Its code and slots directly follow it in `records`.
+    let mut address = Address::ZERO;
+    let mut account = Account::default();
+    let mut previous_key = Vec::new();
+    let mut pending_bytes = 0;
+
     while let Some((key, value)) = records.next()? {
         let field = |name: &str| format!("alloc.{address}{name}");
         let fault = |field, why| Err(GenesisFileFault::field(field, why));
-        if key == last {
-            // Two spellings of one address or slot.
-            let name = if key[32] == ACCOUNT { "" } else { ".storage" };
+
+        // A key is the account's key (32 bytes), the kind of record and, for a slot, its key.
+        let kind = key[32];
+        if key == previous_key {
+            // The document has two spellings of one address or slot.
+            let name = if kind == ACCOUNT { "" } else { ".storage" };
             return fault(field(name), FieldFault::Twice);
         }
-        bytes += ENTRY_BYTES + value.len();
-        match key[32] {
+
+        pending_bytes += ENTRY_OVERHEAD_BYTES + value.len();
+        match kind {
             ACCOUNT => {
                 let (owner, encoded) = value.split_at(Address::len_bytes());
                 address = Address::from_slice(owner);
@@ -81,12 +91,14 @@ pub(super) fn build(
                 builder.slot(B256::from_slice(&key[33..]), value);
             }
         }
-        last = key;
-        if bytes >= batch_bytes {
+        previous_key = key;
+
+        if pending_bytes >= batch_bytes {
             write(&builder.take())?;
-            bytes = 0;
+            pending_bytes = 0;
         }
     }
+
     let (root, rest) = builder.finish();
     write(&rest)?;
     Ok(root)

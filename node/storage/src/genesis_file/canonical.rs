@@ -1,7 +1,9 @@
-//! The canonical form of a document, from parts that were sorted by name: no white space, names in ascending order.
+//! The canonical form of a document: no white space, and names in ascending order. It is assembled
+//! from parts that were sorted by name.
 //!
-//! The text of an account without storage is one part. One with storage has a part that ends where the slots begin, one
-//! for each slot, and one that begins where they end. Commas are added between parts.
+//! The text of an account without storage is one part. An account with storage has a head that ends
+//! where the slots begin, a part for each slot, and a tail that begins where the slots end. Commas
+//! are added between the parts.
 
 use axolotl_common::{
     Hash,
@@ -14,14 +16,14 @@ use serde_json::{Map, Value};
 use super::GenesisFileFault;
 use crate::sorter::Sorter;
 
-/// Ends the name of an account in a key, below every character of a name.
-const END: u8 = 0;
-/// Order of the parts of an account.
+/// Ends the name of an account in a sort key. It sorts below every character of a name.
+const NAME_END: u8 = 0;
+/// The parts of an account, in the order of their text.
 const HEAD: u8 = 1;
 const SLOT: u8 = 2;
 const TAIL: u8 = 3;
 
-/// Adds an account; the slots were added by [`add_slot`] where `fields` has a storage object.
+/// Adds an account. If `fields` has a storage object, [`add_slot`] has added its slots.
 pub(super) fn add_account(
     texts: &mut Sorter,
     name: &str,
@@ -29,9 +31,13 @@ pub(super) fn add_account(
 ) -> Result<(), FileError> {
     if !fields.get("storage").is_some_and(Value::is_object) {
         let text = member(name, &Value::Object(fields.clone()));
-        return texts.push(&key(name, HEAD, ""), text.as_bytes());
+        return texts.push(&sort_key(name, HEAD, ""), text.as_bytes());
     }
-    let (mut before, mut after) = (Vec::new(), vec!["}".to_owned()]);
+
+    // Split the fields around the slots. The head ends by opening the storage object, and the tail
+    // starts by closing it.
+    let mut before = Vec::new();
+    let mut after = vec!["}".to_owned()];
     let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(field, _)| *field);
     for (field, value) in sorted {
@@ -41,10 +47,11 @@ pub(super) fn add_account(
             std::cmp::Ordering::Greater => after.push(member(field, value)),
         }
     }
+
     let head = format!("{}:{{{}", Value::from(name), before.join(","));
-    texts.push(&key(name, HEAD, ""), head.as_bytes())?;
+    texts.push(&sort_key(name, HEAD, ""), head.as_bytes())?;
     let tail = format!("{}}}", after.join(","));
-    texts.push(&key(name, TAIL, ""), tail.as_bytes())
+    texts.push(&sort_key(name, TAIL, ""), tail.as_bytes())
 }
 
 /// Adds a slot of an account.
@@ -54,27 +61,31 @@ pub(super) fn add_slot(
     slot: &str,
     value: &Value,
 ) -> Result<(), FileError> {
-    texts.push(&key(account, SLOT, slot), member(slot, value).as_bytes())
+    texts.push(
+        &sort_key(account, SLOT, slot),
+        member(slot, value).as_bytes(),
+    )
 }
 
-fn key(account: &str, part: u8, slot: &str) -> Vec<u8> {
-    [account.as_bytes(), &[END, part], slot.as_bytes()].concat()
+fn sort_key(account: &str, part: u8, slot: &str) -> Vec<u8> {
+    [account.as_bytes(), &[NAME_END, part], slot.as_bytes()].concat()
 }
 
-/// A field of an object with its name.
+/// Returns the text of an object's member: `"name":value`.
 fn member(name: &str, value: &Value) -> String {
     format!("{}:{value}", Value::from(name))
 }
 
-/// Returns the document without `alloc`, the text up to the end of the accounts, and the hash of the whole. In `fields`, `alloc`
-/// stands for the accounts in `texts`.
+/// Returns the document without `alloc`, the hashed text up to the end of the accounts, and the
+/// hash of the whole document. In `fields`, `alloc` is a placeholder for the accounts in `texts`.
 pub(super) fn hash(
     mut fields: Map<String, Value>,
     mut texts: Option<Sorter>,
 ) -> Result<(Value, HashedPrefix, Hash), GenesisFileFault> {
-    let mut nowhere = |_: &[u8]| Ok(());
-    let mut text = Text::new(&mut nowhere);
-    let mut accounts = text.hasher.hashed_prefix();
+    let mut discard = |_: &[u8]| Ok(());
+    let mut text = CanonicalWriter::new(&mut discard);
+    let mut accounts_prefix = text.hasher.hashed_prefix();
+
     text.add(b"{")?;
     let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(field, _)| *field);
@@ -83,24 +94,27 @@ pub(super) fn hash(
             text.add(member(field, value).as_bytes())?;
             continue;
         }
+
         text.add(br#""alloc":{"#)?;
         if let Some(texts) = texts.take() {
             add_all(texts, &mut text)?;
         }
         text.add(b"}")?;
-        accounts = text.hasher.hashed_prefix();
+        accounts_prefix = text.hasher.hashed_prefix();
     }
     text.add(b"}")?;
+
     fields.remove("alloc");
-    Ok((Value::Object(fields), accounts, text.hasher.finish()))
+    Ok((Value::Object(fields), accounts_prefix, text.hasher.finish()))
 }
 
-/// Writes the text of a document up to the end of its accounts, which come first, and returns it as a beginning.
+/// Writes the text of a document up to the end of its accounts, which come first, and returns that
+/// text's hashed prefix.
 pub(super) fn write_accounts(
     texts: Sorter,
     out: Sink<'_>,
 ) -> Result<HashedPrefix, GenesisFileFault> {
-    let mut text = Text::new(out);
+    let mut text = CanonicalWriter::new(out);
     text.add(br#"{"alloc":{"#)?;
     add_all(texts, &mut text)?;
     text.add(b"}")?;
@@ -108,57 +122,59 @@ pub(super) fn write_accounts(
 }
 
 /// Adds the accounts in the order of their names.
-fn add_all(texts: Sorter, text: &mut Text<'_>) -> Result<(), GenesisFileFault> {
+fn add_all(texts: Sorter, text: &mut CanonicalWriter<'_>) -> Result<(), GenesisFileFault> {
     let mut texts = texts.sorted()?;
-    let mut last = Vec::new();
+    let mut previous_key = Vec::new();
     while let Some((key, part)) = texts.next()? {
-        if key == last {
-            return Err(GenesisFileFault::field(field_of(&key), FieldFault::Twice));
+        if key == previous_key {
+            return Err(GenesisFileFault::field(field_path(&key), FieldFault::Twice));
         }
         text.add(&part)?;
-        last = key;
+        previous_key = key;
     }
     Ok(())
 }
 
 /// Returns the path of the account or slot with this key.
-fn field_of(key: &[u8]) -> String {
-    let mut parts = key.splitn(2, |byte| *byte == END);
-    let mut part = || String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
-    let (account, rest) = (part(), part());
+fn field_path(key: &[u8]) -> String {
+    let mut parts = key.splitn(2, |byte| *byte == NAME_END);
+    let account = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let rest = String::from_utf8_lossy(parts.next().unwrap_or_default());
+
     match rest.strip_prefix(char::from(SLOT)) {
         Some(slot) => format!("alloc.{account}.storage.{slot}"),
         None => format!("alloc.{account}"),
     }
 }
 
-/// Takes the parts of a text.
+/// A callback that receives a text part by part.
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), FileError>;
 
 /// Hashes parts of a text and passes them on, with commas between the members of an object.
-struct Text<'a> {
+struct CanonicalWriter<'a> {
     hasher: TextHasher,
     out: Sink<'a>,
     /// Whether a comma belongs before the next member.
-    has_member: bool,
+    needs_comma: bool,
 }
 
-impl<'a> Text<'a> {
+impl<'a> CanonicalWriter<'a> {
     fn new(out: Sink<'a>) -> Self {
         Self {
             hasher: TextHasher::default(),
             out,
-            has_member: false,
+            needs_comma: false,
         }
     }
 
     fn add(&mut self, part: &[u8]) -> Result<(), FileError> {
-        if self.has_member && !part.starts_with(b"}") {
+        if self.needs_comma && !part.starts_with(b"}") {
             self.hasher.update(b",");
             (self.out)(b",")?;
         }
+
         self.hasher.update(part);
-        self.has_member = !part.ends_with(b"{");
+        self.needs_comma = !part.ends_with(b"{");
         (self.out)(part)
     }
 }

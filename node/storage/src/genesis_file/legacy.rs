@@ -1,5 +1,6 @@
-//! Reads a genesis of release 0.1 in memory, as 0.1 did, where the stream refuses it: repeated keys, two spellings of a slot,
-//! floating-point numbers, long entries.
+//! Reads a genesis of release 0.1 in memory, as that release did. This is the fallback for what the
+//! streaming parser refuses: repeated keys, two spellings of a slot, floating-point numbers and
+//! long entries.
 
 use std::{fmt, io::BufReader, path::Path, sync::Arc};
 
@@ -29,7 +30,8 @@ pub(super) struct LegacyGenesis {
     stamp: Stamp,
 }
 
-/// Reads a document that the stream refused with `fault`. Returns that fault unless release 0.1 accepted the document.
+/// Reads a document that the streaming parser refused with `fault`. Returns that fault unless
+/// release 0.1 accepted the document.
 pub(super) fn read(
     path: &Path,
     fault: GenesisFileFault,
@@ -40,14 +42,15 @@ pub(super) fn read(
         | GenesisFileFault::Field { .. }
             if may_be_legacy(path) =>
         {
-            in_memory(path).ok_or(fault)
+            read_in_memory(path).ok_or(fault)
         }
         _ => Err(fault),
     }
 }
 
-/// Reads a document of release 0.1 that the stream refuses; `None` for any other. A loader must ask first: it does not sort the
-/// text, and would miss a repeated slot whose last value is zero.
+/// Reads a document of release 0.1 that the streaming parser refuses. Returns `None` for any other
+/// document. Call this before loading the state: loading does not sort the text, so it would miss a
+/// repeated slot whose last value is zero.
 pub(super) fn unless_streamed(
     path: &Path,
     scratch: &Path,
@@ -55,25 +58,31 @@ pub(super) fn unless_streamed(
     if !may_be_legacy(path) {
         return Ok(None);
     }
-    let fault = read_with(path, &|| Sorter::new(scratch)).err();
-    fault.map(|fault| read(path, fault)).transpose()
+
+    match read_with(path, &|| Sorter::new(scratch)) {
+        Ok(_) => Ok(None),
+        Err(fault) => read(path, fault).map(Some),
+    }
 }
 
-/// Returns whether a document has the size and the `axolotl` object of release 0.1, without holding its accounts in memory.
+/// Returns whether a document has the size and the `axolotl` object of release 0.1, without holding
+/// its accounts in memory.
 fn may_be_legacy(path: &Path) -> bool {
-    let axolotl = || {
-        let mut text = serde_json::Deserializer::from_reader(BufReader::new(open(path).ok()?));
-        let last = text.deserialize_map(LastAxolotl).ok()??;
-        json::from_slice::<Value>(last.get().as_bytes()).ok()
+    let read_axolotl_field = || {
+        let mut parser = serde_json::Deserializer::from_reader(BufReader::new(open(path).ok()?));
+        let field = parser.deserialize_map(LastAxolotlField).ok()??;
+        json::from_slice::<Value>(field.get().as_bytes()).ok()
     };
+
     Stamp::of(path).is_ok_and(|stamp| stamp.bytes <= MAX_GENESIS_BYTES)
-        && axolotl().is_some_and(|axolotl| is_legacy(&axolotl))
+        && read_axolotl_field().is_some_and(|axolotl| is_legacy(&axolotl))
 }
 
-/// Finds the last `axolotl` field of a document. A derived reader would refuse a repeated one.
-struct LastAxolotl;
+/// Finds the last `axolotl` field of a document. A derived `Deserialize` would refuse a document
+/// that repeats the field.
+struct LastAxolotlField;
 
-impl<'de> Visitor<'de> for LastAxolotl {
+impl<'de> Visitor<'de> for LastAxolotlField {
     type Value = Option<Box<RawValue>>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -93,7 +102,8 @@ impl<'de> Visitor<'de> for LastAxolotl {
     }
 }
 
-fn in_memory(path: &Path) -> Option<LegacyGenesis> {
+/// Parses the whole document in memory. Returns `None` on any error.
+fn read_in_memory(path: &Path) -> Option<LegacyGenesis> {
     let stamp = Stamp::of(path).ok()?;
     let text = read_if_there(path, MAX_GENESIS_BYTES).ok()??;
     let document = GenesisDocument::parse(&text).ok()?;
@@ -109,10 +119,7 @@ fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 impl LegacyGenesis {
     /// Returns the genesis without its accounts.
     pub(super) fn head(&self) -> Result<GenesisHead, GenesisFileFault> {
-        let whole = &self.spec.genesis;
-        let fields = members(whole.value())
-            .filter(|(name, _)| name.as_str() != "alloc")
-            .map(|(name, value)| (name.clone(), value.clone()));
+        let full_document = &self.spec.genesis;
         let accounts = &self.state.accounts;
         let balances = || accounts.values().flatten().map(|account| account.balance);
         let funds = Funds {
@@ -123,11 +130,13 @@ impl LegacyGenesis {
                     .is_ok_and(|address| accounts.contains_key(&account_key(&address)))
             }),
         };
+
+        let fields = members(full_document.value())
+            .filter(|(name, _)| name.as_str() != "alloc")
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
         Ok(GenesisHead {
-            document: GenesisDocument::without_alloc(
-                Value::Object(fields.collect()),
-                whole.hash(),
-            )?,
+            document: GenesisDocument::without_alloc(Value::Object(fields), full_document.hash())?,
             state_root: self.spec.genesis_block.header.state_root,
             funds,
             accounts: None,
@@ -135,7 +144,7 @@ impl LegacyGenesis {
         })
     }
 
-    /// Writes the state, and returns the root.
+    /// Writes the state to `store`, and returns the state root.
     pub(super) fn store(&self, store: &StateStore) -> Result<B256, GenesisFileFault> {
         store.add_copied(std::slice::from_ref(&self.state), PROGRESS)?;
         Ok(self.spec.genesis_block.header.state_root)

@@ -1,4 +1,4 @@
-//! Bounds what a streaming JSON parser holds in memory, and knows its line.
+//! Limits how much a streaming JSON parser holds in memory, and tracks its line number.
 
 use std::{
     cell::Cell,
@@ -11,28 +11,30 @@ use serde_json::{Map, Value};
 
 use super::MAX_ENTRY_BYTES;
 
-/// Bytes that are read of the file at once.
-const READ_BYTES: usize = 256 << 10;
+/// How many bytes are read from the file at once.
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// Counts what the parser reads.
+/// Counts the bytes and lines that the parser reads. The size limit applies to each *entry*: a part
+/// of the document that is held in memory whole, such as a slot.
 #[derive(Debug)]
 pub struct Meter {
-    /// Bytes that the current entry may still have.
-    left: Cell<u64>,
+    /// How many more bytes the current entry may have.
+    remaining_entry_bytes: Cell<u64>,
     is_exceeded: Cell<bool>,
     line: Cell<usize>,
 }
 
 impl Meter {
-    /// Returns a meter and the input of the parser, which fails in an entry that is too long.
+    /// Returns a meter, and a reader of `file` for the parser. Reading fails if an entry is too
+    /// long.
     pub fn on<R: Read>(file: R) -> (Rc<Self>, Metered<R>) {
         let meter = Rc::new(Self {
-            left: Cell::new(MAX_ENTRY_BYTES),
+            remaining_entry_bytes: Cell::new(MAX_ENTRY_BYTES),
             is_exceeded: Cell::new(false),
             line: Cell::new(1),
         });
         let metered = Metered {
-            inner: BufReader::with_capacity(READ_BYTES, file),
+            inner: BufReader::with_capacity(READ_BUFFER_BYTES, file),
             meter: Rc::clone(&meter),
         };
         (meter, metered)
@@ -40,14 +42,15 @@ impl Meter {
 
     /// Begins an entry of up to [`MAX_ENTRY_BYTES`].
     pub fn next_entry(&self) {
-        self.left.set(MAX_ENTRY_BYTES);
+        self.remaining_entry_bytes.set(MAX_ENTRY_BYTES);
     }
 
-    /// Runs `read` without counting it for the current entry. It has no limit until it begins entries of its own.
+    /// Runs `read` without counting its bytes towards the current entry. No limit applies to `read`
+    /// until it begins entries of its own.
     pub fn apart<T>(&self, read: impl FnOnce() -> T) -> T {
-        let left = self.left.replace(u64::MAX);
+        let saved_bytes = self.remaining_entry_bytes.replace(u64::MAX);
         let outcome = read();
-        self.left.set(left);
+        self.remaining_entry_bytes.set(saved_bytes);
         outcome
     }
 
@@ -62,7 +65,7 @@ impl Meter {
     }
 }
 
-/// Input of the parser.
+/// The parser's input, which reports every read to a [`Meter`].
 #[derive(Debug)]
 pub struct Metered<R> {
     inner: BufReader<R>,
@@ -71,15 +74,22 @@ pub struct Metered<R> {
 
 impl<R: Read> Read for Metered<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(buffer)?;
-        let Some(left) = self.meter.left.get().checked_sub(read as u64) else {
-            self.meter.is_exceeded.set(true);
+        let bytes_read = self.inner.read(buffer)?;
+
+        let meter = &self.meter;
+        let allowed_bytes = meter.remaining_entry_bytes.get();
+        let Some(remaining_bytes) = allowed_bytes.checked_sub(bytes_read as u64) else {
+            meter.is_exceeded.set(true);
             return Err(io::ErrorKind::InvalidData.into());
         };
-        self.meter.left.set(left);
-        let lines = buffer[..read].iter().filter(|byte| **byte == b'\n').count();
-        self.meter.line.set(self.meter.line.get() + lines);
-        Ok(read)
+        meter.remaining_entry_bytes.set(remaining_bytes);
+
+        let newlines = buffer[..bytes_read]
+            .iter()
+            .filter(|byte| **byte == b'\n')
+            .count();
+        meter.line.set(meter.line.get() + newlines);
+        Ok(bytes_read)
     }
 }
 
@@ -97,10 +107,10 @@ pub fn without_position(error: &serde_json::Error) -> String {
     .to_owned()
 }
 
-/// Reads the next name in an object.
+/// Reads the next field name of an object.
 ///
 /// # Errors
-/// When it is among the known ones.
+/// When `known`, the fields read so far, already has that name.
 pub fn next_name<'de, A: MapAccess<'de>>(
     map: &mut A,
     known: &Map<String, Value>,

@@ -24,15 +24,15 @@ use super::{
 };
 use crate::{preimages::Preimages, sorter::Sorter};
 
-/// What a document holds.
+/// The contents of a parsed genesis document.
 pub(super) struct Parsed {
     /// The fields of the document; `alloc` is null.
     pub(super) fields: Map<String, Value>,
     /// Accounts, code and slots by their keys in the state.
     pub(super) accounts: Sorter,
-    /// Text of the accounts by name, if it was asked for.
+    /// The accounts' text by their names in `alloc`, if the caller passed a sorter for it.
     pub(super) texts: Option<Sorter>,
-    /// Addresses and slots, if they were asked for.
+    /// The unhashed addresses and slots, if the caller asked for them.
     pub(super) preimages: Option<Preimages>,
     pub(super) funds: Funds,
     /// Whether the permissions contract is among the accounts.
@@ -43,7 +43,7 @@ pub(super) struct Parsed {
     pub(super) unknown_field: Option<String>,
 }
 
-/// Reads a document.
+/// Parses a genesis document. Adds its state to `accounts`, and its accounts' text to `texts`.
 pub(super) fn parse(
     file: impl Read,
     accounts: Sorter,
@@ -52,7 +52,7 @@ pub(super) fn parse(
     parse_with(file, accounts, texts, None)
 }
 
-/// As [`parse`], and adds addresses and slots to `preimages`.
+/// Parses a document like [`parse`], and also adds its addresses and slots to `preimages`.
 pub(super) fn parse_with(
     file: impl Read,
     accounts: Sorter,
@@ -60,59 +60,72 @@ pub(super) fn parse_with(
     preimages: Option<Preimages>,
 ) -> Result<Parsed, GenesisFileFault> {
     let (meter, metered) = Meter::on(file);
-    let mut pass = Pass {
+    let mut state = ParseState {
         meter: Rc::clone(&meter),
         accounts,
         texts,
         preimages,
         funds: Funds::default(),
-        history: history_account(),
-        has_history: false,
-        permissions: account_key(&PERMISSIONS_ADDRESS),
+        history_account: history_account(),
+        has_history_account: false,
+        permissions_account_key: account_key(&PERMISSIONS_ADDRESS),
         has_roles: false,
         standard_contracts: Vec::new(),
         has_administrator: false,
         unknown_field: None,
         dev_accounts: DEV_ACCOUNTS.iter().filter_map(|a| a.parse().ok()).collect(),
-        failed: None,
+        disk_error: None,
     };
-    let mut text = serde_json::Deserializer::from_reader(metered);
-    let read = text.deserialize_map(Document(&mut pass));
-    let fields = read
-        .and_then(|fields| text.end().map(|()| fields))
-        .map_err(|error| fault(error, pass.failed.take(), &meter))?;
+
+    let mut parser = serde_json::Deserializer::from_reader(metered);
+    let fields = parser
+        .deserialize_map(Document(&mut state))
+        .and_then(|fields| parser.end().map(|()| fields))
+        .map_err(|error| to_fault(error, state.disk_error.take(), &meter))?;
+
     if !fields.contains_key("alloc") {
         let field = "alloc".to_owned();
         return Err(GenesisFileFault::field(field, FieldFault::Missing));
     }
-    let has_permissions = fields.get("axolotl").and_then(|own| own.get("permissions"));
-    if has_permissions == Some(&Value::Bool(true)) && !pass.has_administrator {
+    let permissions = fields
+        .get("axolotl")
+        .and_then(|axolotl| axolotl.get("permissions"));
+    let has_permissions = permissions == Some(&Value::Bool(true));
+    if has_permissions && !state.has_administrator {
         let field = "alloc".to_owned();
         return Err(GenesisFileFault::field(field, FieldFault::NoAdministrator));
     }
-    if !pass.has_history {
-        accounts::add(&mut pass.accounts, &pass.history)?;
-        if let Some(preimages) = &mut pass.preimages {
-            preimages.add(&pass.history.address, None)?;
+
+    if !state.has_history_account {
+        accounts::add(&mut state.accounts, &state.history_account)?;
+        if let Some(preimages) = &mut state.preimages {
+            preimages.add(&state.history_account.address, None)?;
         }
     }
+
     Ok(Parsed {
         fields,
-        accounts: pass.accounts,
-        texts: pass.texts,
-        preimages: pass.preimages,
-        funds: pass.funds,
-        has_roles: pass.has_roles,
-        standard_contracts: pass.standard_contracts,
-        unknown_field: pass.unknown_field,
+        accounts: state.accounts,
+        texts: state.texts,
+        preimages: state.preimages,
+        funds: state.funds,
+        has_roles: state.has_roles,
+        standard_contracts: state.standard_contracts,
+        unknown_field: state.unknown_field,
     })
 }
 
-/// Returns why reading ended. Failures of the disk and long entries reach the parser as errors of its input.
-fn fault(error: serde_json::Error, failed: Option<FileError>, meter: &Meter) -> GenesisFileFault {
-    if let Some(failed) = failed {
-        return failed.into();
+/// Returns why parsing failed. Disk errors and overlong entries are checked first, because the
+/// parser reports them only as errors of its input.
+fn to_fault(
+    error: serde_json::Error,
+    disk_error: Option<FileError>,
+    meter: &Meter,
+) -> GenesisFileFault {
+    if let Some(disk_error) = disk_error {
+        return disk_error.into();
     }
+
     let line = meter.line();
     if meter.is_exceeded() {
         return GenesisFileFault::LongEntry { line };
@@ -120,79 +133,86 @@ fn fault(error: serde_json::Error, failed: Option<FileError>, meter: &Meter) -> 
     if error.is_eof() {
         return GenesisFileFault::Cut { line };
     }
+
     let line = if error.is_io() { line } else { error.line() };
     let detail = without_position(&error);
     GenesisFileFault::Line { line, detail }
 }
 
 /// What is collected while a document is read.
-struct Pass {
+struct ParseState {
     meter: Rc<Meter>,
     accounts: Sorter,
     texts: Option<Sorter>,
     preimages: Option<Preimages>,
     funds: Funds,
-    /// The account that is added where the document lacks it.
-    history: AllocAccount,
-    has_history: bool,
+    /// The account of the block hash history contract, which is added if the document lacks it.
+    history_account: AllocAccount,
+    has_history_account: bool,
     /// Key of the contract that holds the permissions.
-    permissions: B256,
+    permissions_account_key: B256,
     has_roles: bool,
     standard_contracts: Vec<StandardContract>,
     has_administrator: bool,
     unknown_field: Option<String>,
     dev_accounts: Vec<Address>,
-    /// Failure of the disk.
-    failed: Option<FileError>,
+    /// The disk error that stopped the parser. A serde error could carry only its text.
+    disk_error: Option<FileError>,
 }
 
-impl Pass {
-    /// Begins an entry.
+impl ParseState {
+    /// Begins a new entry, which resets the meter's size limit.
     fn next_entry(&self) {
         self.meter.next_entry();
     }
 
-    /// Keeps a failure of the disk, which ends the parser.
-    fn written<E: Error>(&mut self, result: Result<(), FileError>) -> Result<(), E> {
+    /// Saves the error of a failed write, and returns a serde error that stops the parser.
+    fn check_write<E: Error>(&mut self, result: Result<(), FileError>) -> Result<(), E> {
         result.map_err(|error| {
-            self.failed = Some(error);
+            self.disk_error = Some(error);
             E::custom("the disk failed")
         })
     }
 
     /// Adds an account whose slots were added before.
     fn add_account<E: Error>(&mut self, name: &str, fields: &Map<String, Value>) -> Result<(), E> {
-        let read = read_account(name, fields).map_err(|error| E::custom(listed(&error)))?;
+        let parsed = read_account(name, fields).map_err(|error| E::custom(join_faults(&error)))?;
         let AllocAccount {
             address, account, ..
-        } = &read;
+        } = &parsed;
+
         let sum = self.funds.wei.checked_add(account.balance);
-        self.funds.wei = sum.ok_or_else(|| at::<E>(format!("alloc.{name}"), FieldFault::Supply))?;
+        self.funds.wei =
+            sum.ok_or_else(|| field_error::<E>(format!("alloc.{name}"), FieldFault::Supply))?;
         self.funds.accounts += usize::from(!account.balance.is_zero());
         self.funds.has_dev_accounts |= self.dev_accounts.contains(address);
-        self.has_history |= *address == self.history.address;
+
+        self.has_history_account |= *address == self.history_account.address;
         self.has_roles |= *address == PERMISSIONS_ADDRESS;
-        let standard = standard_contracts::ALL
+        let standard_contract = standard_contracts::ALL
             .into_iter()
-            .find(|known| known.address == *address);
+            .find(|contract| contract.address == *address);
         self.standard_contracts
-            .extend(standard.filter(|_| account.has_code()));
+            .extend(standard_contract.filter(|_| account.has_code()));
+
         if self.unknown_field.is_none() {
-            let mut names = fields.keys();
-            let unknown = names.find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()));
-            self.unknown_field = unknown.map(|field| format!("alloc.{name}.{field}"));
+            self.unknown_field = fields
+                .keys()
+                .find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()))
+                .map(|field| format!("alloc.{name}.{field}"));
         }
+
         if let Some(preimages) = &mut self.preimages {
             let added = preimages.add(address, None);
-            self.written::<E>(added)?;
+            self.check_write::<E>(added)?;
         }
-        let added = accounts::add(&mut self.accounts, &read);
-        self.written::<E>(added)?;
+        let added = accounts::add(&mut self.accounts, &parsed);
+        self.check_write::<E>(added)?;
         match &mut self.texts {
             None => Ok(()),
             Some(texts) => {
                 let added = canonical::add_account(texts, name, fields);
-                self.written(added)
+                self.check_write(added)
             }
         }
     }
@@ -204,51 +224,58 @@ impl Pass {
         slot: &str,
         value: &Value,
     ) -> Result<(), E> {
-        let read = read_slot(slot, value);
-        let read = read.map_err(|why| at::<E>(format!("alloc.{name}.storage.{slot}"), why))?;
+        let parsed = read_slot(slot, value)
+            .map_err(|why| field_error::<E>(format!("alloc.{name}.storage.{slot}"), why))?;
+
         if let Some(preimages) = &mut self.preimages
             && let Ok(slot) = word_of_text(slot)
         {
             let added = preimages.add_slot(key, slot.into());
-            self.written::<E>(added)?;
+            self.check_write::<E>(added)?;
         }
-        if let Some((slot, value)) = read {
-            self.has_administrator |= *key == self.permissions && is_administrator(&slot, value);
+
+        if let Some((slot, value)) = parsed {
+            self.has_administrator |=
+                *key == self.permissions_account_key && is_administrator(&slot, value);
             let added = accounts::add_slot(&mut self.accounts, key, &slot, value);
-            self.written::<E>(added)?;
+            self.check_write::<E>(added)?;
         }
         match &mut self.texts {
             None => Ok(()),
             Some(texts) => {
                 let added = canonical::add_slot(texts, name, slot, value);
-                self.written(added)
+                self.check_write(added)
             }
         }
     }
 }
 
-/// The error for a field.
-fn at<E: Error>(field: impl fmt::Display, why: FieldFault) -> E {
+/// Returns a serde error that names the faulty field.
+fn field_error<E: Error>(field: impl fmt::Display, why: FieldFault) -> E {
     E::custom(format_args!("{field}: {why}"))
 }
 
-fn listed(error: &GenesisError) -> String {
-    let faults = error.0.iter();
-    let faults = faults.map(|fault| format!("{}: {}", fault.field, fault.why));
-    faults.collect::<Vec<_>>().join("; ")
+/// Returns all faults of `error` in one line.
+fn join_faults(error: &GenesisError) -> String {
+    error
+        .0
+        .iter()
+        .map(|fault| format!("{}: {}", fault.field, fault.why))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Reads the value of a field into memory.
 fn next_value<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Value, A::Error> {
     let text: Box<RawValue> = map.next_value()?;
-    let value = json::dense_value(text.get().as_bytes());
-    let value = value.map_err(|error| A::Error::custom(without_position(&error)))?;
+    let value = json::dense_value(text.get().as_bytes())
+        .map_err(|error| A::Error::custom(without_position(&error)))?;
     check_numbers(&value).map_err(A::Error::custom)?;
     Ok(value)
 }
 
-/// The whole document.
-struct Document<'a>(&'a mut Pass);
+/// Visits the whole document.
+struct Document<'a>(&'a mut ParseState);
 
 impl<'de> Visitor<'de> for Document<'_> {
     type Value = Map<String, Value>;
@@ -274,14 +301,14 @@ impl<'de> Visitor<'de> for Document<'_> {
     }
 }
 
-/// The object of all accounts.
-struct Alloc<'a>(&'a mut Pass);
+/// Visits `alloc`, the object that holds all accounts.
+struct Alloc<'a>(&'a mut ParseState);
 
 impl<'de> DeserializeSeed<'de> for Alloc<'_> {
     type Value = ();
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, text: D) -> Result<(), D::Error> {
-        text.deserialize_map(self)
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_map(self)
     }
 }
 
@@ -295,10 +322,10 @@ impl<'de> Visitor<'de> for Alloc<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(name) = map.next_key::<String>()? {
             self.0.next_entry();
-            let address = read_address(&name);
-            let address = address.map_err(|why| at::<A::Error>(format!("alloc.{name}"), why))?;
+            let address = read_address(&name)
+                .map_err(|why| field_error::<A::Error>(format!("alloc.{name}"), why))?;
             map.next_value_seed(Account {
-                pass: self.0,
+                state: self.0,
                 name: &name,
                 key: account_key(&address),
             })?;
@@ -308,9 +335,9 @@ impl<'de> Visitor<'de> for Alloc<'_> {
     }
 }
 
-/// One account.
+/// Visits one account.
 struct Account<'a> {
-    pass: &'a mut Pass,
+    state: &'a mut ParseState,
     name: &'a str,
     key: B256,
 }
@@ -318,8 +345,8 @@ struct Account<'a> {
 impl<'de> DeserializeSeed<'de> for Account<'_> {
     type Value = ();
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, text: D) -> Result<(), D::Error> {
-        text.deserialize_map(self)
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_map(self)
     }
 }
 
@@ -334,10 +361,11 @@ impl<'de> Visitor<'de> for Account<'_> {
         let mut fields = Map::new();
         while let Some(field) = next_name(&mut map, &fields)? {
             let value = if field == "storage" {
-                let meter = Rc::clone(&self.pass.meter);
+                // Storage may be of any size, so each slot is metered as an entry of its own.
+                let meter = Rc::clone(&self.state.meter);
                 meter.apart(|| {
                     map.next_value_seed(Storage {
-                        pass: self.pass,
+                        state: self.state,
                         name: self.name,
                         key: &self.key,
                     })
@@ -347,13 +375,14 @@ impl<'de> Visitor<'de> for Account<'_> {
             };
             fields.insert(field, value);
         }
-        self.pass.add_account(self.name, &fields)
+        self.state.add_account(self.name, &fields)
     }
 }
 
-/// The storage of an account. An empty object stands for it afterwards.
+/// Visits the storage of an account. The slots go to the sorters, so the result is only an empty
+/// object as a placeholder.
 struct Storage<'a> {
-    pass: &'a mut Pass,
+    state: &'a mut ParseState,
     name: &'a str,
     key: &'a B256,
 }
@@ -361,8 +390,8 @@ struct Storage<'a> {
 impl<'de> DeserializeSeed<'de> for Storage<'_> {
     type Value = Value;
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, text: D) -> Result<Value, D::Error> {
-        text.deserialize_any(self)
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
     }
 }
 
@@ -378,11 +407,11 @@ impl<'de> Visitor<'de> for Storage<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        self.pass.next_entry();
+        self.state.next_entry();
         while let Some(slot) = map.next_key::<String>()? {
             let value = next_value(&mut map)?;
-            self.pass.add_slot((self.name, self.key), &slot, &value)?;
-            self.pass.next_entry();
+            self.state.add_slot((self.name, self.key), &slot, &value)?;
+            self.state.next_entry();
         }
         Ok(Value::Object(Map::new()))
     }

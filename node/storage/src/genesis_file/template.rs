@@ -15,12 +15,13 @@ use super::{
 };
 use crate::sorter::Sorter;
 
-/// Returns whether a template or genesis is read as a stream.
+/// Returns whether a template or genesis is so large that it must be read as a stream.
 pub fn is_large(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|found| found.len() > MAX_TEMPLATE_BYTES as u64)
+    fs::metadata(path).is_ok_and(|metadata| metadata.len() > MAX_TEMPLATE_BYTES as u64)
 }
 
-/// Returns whether a document names validators, which a template does not; `None` when it cannot be read.
+/// Returns whether a document names validators, which a template does not. Returns `None` if the
+/// document cannot be read.
 pub fn has_validators(path: &Path) -> Option<bool> {
     #[derive(Deserialize)]
     struct Document {
@@ -30,6 +31,7 @@ pub fn has_validators(path: &Path) -> Option<bool> {
     struct Axolotl {
         validators: Option<IgnoredAny>,
     }
+
     let document: Document = serde_json::from_reader(BufReader::new(open(path).ok()?)).ok()?;
     Some(
         document
@@ -38,20 +40,22 @@ pub fn has_validators(path: &Path) -> Option<bool> {
     )
 }
 
-/// Reads and checks a template at this time, seconds since 1970. Files for sorting go to the directory `scratch`.
+/// Reads and checks a template. `now` is in seconds since 1970. Temporary files for sorting go to
+/// the directory `scratch`.
 ///
 /// # Errors
-/// When nodes would refuse a genesis formed from it, or the disk fails.
+/// When nodes would refuse a genesis formed from the template, or the disk fails.
 pub fn read_large_template(
     path: &Path,
     scratch: &Path,
     now: u64,
 ) -> Result<TemplateFile, GenesisFileError> {
-    let read = read(path, scratch, now, &mut |_| Ok(()));
-    read.map(|(file, _)| file).map_err(|why| at(path, why))
+    let (file, _) = read(path, scratch, now, &mut |_| Ok(())).map_err(|why| at(path, why))?;
+    Ok(file)
 }
 
-/// As [`read_large_template`]; the canonical text up to the end of the accounts goes to `out`.
+/// Reads a template like [`read_large_template`], and writes its canonical text, up to the end of
+/// the accounts, to `out`.
 pub(super) fn read(
     path: &Path,
     scratch: &Path,
@@ -59,26 +63,29 @@ pub(super) fn read(
     out: Sink<'_>,
 ) -> Result<(TemplateFile, StagedAccounts), GenesisFileFault> {
     let sorter = || Sorter::new(scratch);
-    let mut read = parse::parse(open(path)?, sorter(), Some(sorter()))?;
-    if let Some(field) = read.unknown_field {
+    let mut parsed = parse::parse(open(path)?, sorter(), Some(sorter()))?;
+    if let Some(field) = parsed.unknown_field {
         return Err(GenesisFileFault::UnknownField { field });
     }
-    let texts = read
+
+    let texts = parsed
         .texts
         .expect("the parser returns the sorter that it got");
     let alloc = StreamedAlloc {
         text: canonical::write_accounts(texts, out)?,
-        state_root: accounts::build(read.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
-        has_roles: read.has_roles,
-        standard_contracts: read.standard_contracts,
+        state_root: accounts::build(parsed.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
+        has_roles: parsed.has_roles,
+        standard_contracts: parsed.standard_contracts,
     };
-    read.fields.remove("alloc");
-    let file = TemplateFile::read_streamed(&Value::Object(read.fields).to_string(), &alloc, now)
+
+    parsed.fields.remove("alloc");
+    let file = TemplateFile::read_streamed(&Value::Object(parsed.fields).to_string(), &alloc, now)
         .map_err(|error| GenesisFileFault::Template(Box::new(error)))?;
+
     let staged = StagedAccounts {
         text: alloc.text,
         state_root: Hash(alloc.state_root.0),
-        funds: read.funds,
+        funds: parsed.funds,
     };
     Ok((file, staged))
 }

@@ -119,7 +119,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_stream_gives_what_a_document_in_memory_gives(
+    fn streaming_a_document_matches_parsing_it_in_memory(
         accounts in prop::collection::btree_map(any::<u8>(), account(), 1..50)
             .prop_map(|accounts: BTreeMap<u8, String>| accounts.into_iter().collect::<Vec<_>>())
             .prop_shuffle(),
@@ -162,7 +162,7 @@ fn many_accounts_reach_the_store_in_batches() {
 }
 
 #[test]
-fn each_fault_is_named_with_its_place() {
+fn each_fault_is_reported_with_its_location() {
     let fault = |text: &str| {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("genesis.json");

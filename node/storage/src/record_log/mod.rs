@@ -1,8 +1,8 @@
-//! An append-only log of records, on which the block log and the consensus log stand.
+//! An append-only log of records, on which the block log and the consensus log are built.
 //!
 //! The log is a directory of segments. A *position* is a byte offset in the whole log; a segment is
 //! named by the position of its first byte, so that a record is found by its position alone and old
-//! segments can go without renumbering anything.
+//! segments can be removed without renumbering anything.
 //!
 //! ```text
 //! segment: magic 8 | base 8 | salt 8 | crc32c 4 | zero 4 | records …
@@ -14,10 +14,10 @@
 //! payload reads as a record. `durable` is the position up to which the log was known to be on disk
 //! when the record was written; it distinguishes two kinds of unreadable bytes:
 //!
-//! - **A torn tail**: bytes after the last sync that a crash left half written. No record behind them
+//! - **A torn tail**: bytes after the last sync that a crash left half written. No later record
 //!   says that they were durable. They are cut when the log is opened, and reported.
 //! - **Damage**: bytes that were durable once and are not what was written. They are reported with
-//!   their position and length and never cut; the records behind them stay readable.
+//!   their position and length and never cut; the records after them stay readable.
 //!
 //! A segment is created under another name, synced, renamed, and its directory synced. After a
 //! failed write or sync the state on disk is unknown, so the log refuses all further use; the
@@ -48,15 +48,17 @@ mod tests;
 pub use reader::{Item, LogReader, Records};
 pub use segment::RECORD_HEADER_BYTES;
 use segment::{
-    SEGMENT_HEADER_BYTES, ScanStep, Segment, after, checksum, create_segment, cut, find_record,
-    list_segments, marker, open_for_writing, step, was_durable,
+    SEGMENT_HEADER_BYTES, ScanStep, Segment, checksum, create_segment, find_record, list_segments,
+    marker, open_for_writing, record_end, scan_step, truncate, was_durable,
 };
 
-/// Records beyond this are written without waiting for the sync, and a write buffer that grew beyond it is freed.
-const KEPT_BUFFER_BYTES: usize = 256 << 10;
+/// Once the write buffer exceeds this size, it is written without waiting for the next sync, and
+/// its memory is freed.
+const MAX_BUFFER_BYTES: usize = 256 << 10;
 
-/// A sync that takes this long is logged. A leader syncs the last block and its proposal within the propose timeout, 600 ms by default.
-const SLOW_SYNC: Duration = Duration::from_millis(200);
+/// A sync that takes this long is logged. A leader syncs the last block and its proposal within the
+/// propose timeout, 600 ms by default.
+const SLOW_SYNC_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// How a log is opened.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +74,7 @@ pub struct LogOptions {
 /// An error of an operation on the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// A file operation failed. After one that wrote, the log refuses everything.
+    /// A file operation failed. If it was a write, the log refuses all further use.
     #[error(transparent)]
     File(#[from] FileError),
     /// A write or sync failed.
@@ -81,7 +83,7 @@ pub enum LogError {
     /// An earlier write or sync failed.
     #[error("the log is unusable after an earlier error: {0}")]
     Refused(Arc<FileError>),
-    /// The record does not fit.
+    /// The payload is empty or too large.
     #[error("a record of {bytes} bytes; 1 to {max} are allowed")]
     Size {
         /// Bytes of the payload.
@@ -110,18 +112,18 @@ impl LogError {
     }
 }
 
-/// A stretch of the log that cannot be read.
+/// A range of bytes in the log that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stretch {
     /// The segment.
     pub path: PathBuf,
     /// Position in the log.
     pub position: u64,
-    /// Bytes.
+    /// The length of the range.
     pub bytes: u64,
 }
 
-/// Findings of opening a log.
+/// The problems that were found while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenReport {
     /// The torn tail that was cut.
@@ -145,23 +147,25 @@ pub struct RecordLog {
     dir: PathBuf,
     options: LogOptions,
     reader: LogReader,
+    /// The segment to which records are appended.
     active: Arc<Segment>,
     file: Arc<DataFile>,
     /// Position up to which everything is on disk.
-    durable: u64,
+    durable_position: u64,
     /// Records that are not written yet.
     buffer: Vec<u8>,
-    refused: Option<Arc<FileError>>,
+    /// The failed write or sync after which the log refuses all further use.
+    fatal_error: Option<Arc<FileError>>,
 }
 
 impl RecordLog {
-    /// Opens or creates the log in a directory. The records from position `scan_from` on (a
-    /// record's or a segment's; 0 is everything) are verified and handed to `visit`; a torn tail is
-    /// cut; the rest is synced, so that the node does not act on records that a power failure could
-    /// remove.
+    /// Opens or creates the log in a directory. Verifies the records from `scan_from` on, and
+    /// passes them to `visit`. `scan_from` is the position of a record or a segment, or 0 for the
+    /// whole log. A torn tail is cut. The rest is synced, so that the node does not act on records
+    /// that a power failure could remove.
     ///
     /// # Errors
-    /// When a file operation fails. Damage is no error but part of the report.
+    /// When a file operation fails. Damage is not an error: it is listed in the report.
     pub fn open(
         dir: &Path,
         options: LogOptions,
@@ -171,37 +175,49 @@ impl RecordLog {
         options.access.create_dir(dir)?;
         let mut segments = list_segments(dir)?;
         let mut report = OpenReport::default();
-        let first = SEGMENT_HEADER_BYTES;
+
         for segment in segments.values() {
-            let last = Some(&segment.base) == segments.keys().next_back();
-            if segment.end() <= scan_from && !last {
+            let is_last = Some(&segment.base) == segments.keys().next_back();
+            if segment.end() <= scan_from && !is_last {
                 continue;
             }
             if segment.salt.is_none() {
                 report.damage.push(segment.stretch(0, segment.len()));
                 continue;
             }
+
             let file = segment.open()?;
-            let mut offset = scan_from.saturating_sub(segment.base).max(first);
+            let mut offset = scan_from
+                .saturating_sub(segment.base)
+                .max(SEGMENT_HEADER_BYTES);
             if offset > segment.len() {
-                offset = first;
+                // The log ends before `scan_from`, so scan the whole of its last segment.
+                offset = SEGMENT_HEADER_BYTES;
             }
+
             loop {
-                match step(&file, segment, offset, options.max_record_bytes)? {
+                match scan_step(&file, segment, offset, options.max_record_bytes)? {
                     ScanStep::End => break,
-                    ScanStep::Record { offset: at, record } => {
-                        offset = after(at, &record.payload);
+                    ScanStep::Record {
+                        offset: record_offset,
+                        record,
+                    } => {
+                        offset = record_end(record_offset, &record.payload);
                         visit(Record {
-                            position: segment.base + at,
+                            position: segment.base + record_offset,
                             payload: record.payload,
                         });
                     }
                     ScanStep::Unreadable { from } => {
-                        if last && !was_durable(&file, segment, from, options.max_record_bytes)? {
+                        let is_torn_tail = is_last
+                            && !was_durable(&file, segment, from, options.max_record_bytes)?;
+                        if is_torn_tail {
                             report.cut = Some(segment.stretch(from, segment.len()));
-                            cut(segment, from, options.access)?;
+                            truncate(segment, from, options.access)?;
                             break;
                         }
+
+                        // This is damage: report it, and resume at the next readable record.
                         let next = find_record(&file, segment, from + 1, options.max_record_bytes)?;
                         offset = next.unwrap_or(segment.len());
                         report.damage.push(segment.stretch(from, offset));
@@ -209,6 +225,8 @@ impl RecordLog {
                 }
             }
         }
+
+        // Append to the last segment, unless there is none or its header is unreadable.
         let newest = match segments.values().next_back() {
             Some(segment) if segment.salt.is_some() => Arc::clone(segment),
             other => create_segment(dir, other.map_or(0, |s| s.end()), options.access)?,
@@ -216,10 +234,11 @@ impl RecordLog {
         let (active, file) = open_for_writing(&newest, options.access)?;
         file.sync_data().at("sync", &active.path)?;
         segments.insert(active.base, Arc::clone(&active));
+
         let log = Self {
             dir: dir.to_owned(),
             options,
-            durable: active.end(),
+            durable_position: active.end(),
             reader: LogReader {
                 segments: Arc::new(RwLock::new(segments)),
                 max_record_bytes: options.max_record_bytes,
@@ -227,7 +246,7 @@ impl RecordLog {
             active,
             file,
             buffer: Vec::new(),
-            refused: None,
+            fatal_error: None,
         };
         Ok((log, report))
     }
@@ -237,82 +256,92 @@ impl RecordLog {
         self.reader.clone()
     }
 
-    /// Position behind the last record that is written.
+    /// Returns the position after the last record that was written to the file.
     pub fn end(&self) -> u64 {
         self.active.end()
     }
 
-    /// Position of the first byte of the segment that is written.
+    /// Returns the position of the first byte of the active segment, to which records are appended.
     pub fn segment(&self) -> u64 {
         self.active.base
     }
 
-    /// Position up to which everything is on disk.
+    /// Returns the position up to which everything is on disk.
     pub fn durable(&self) -> u64 {
-        self.durable
+        self.durable_position
     }
 
-    /// Appends a record made of parts; it is not durable before [`Self::sync`]. Returns its
-    /// position.
+    /// Appends the concatenation of `parts` as one record, and returns its position. The record is
+    /// not durable before [`Self::sync`].
     ///
     /// # Errors
-    /// [`LogError::Size`] leaves the log as it was; every other error is final.
+    /// [`LogError::Size`] leaves the log as it was; every other error is fatal.
     pub fn append(&mut self, parts: &[&[u8]]) -> Result<u64, LogError> {
         let position = self.append_buffered(parts)?;
-        self.write()?;
+        self.write_buffer()?;
         Ok(position)
     }
 
-    /// Appends a record that is written with those behind it: by the next [`Self::append`] or [`Self::sync`], or when
-    /// enough have gathered. Until then no reader finds it, and the end of the process loses it. Returns its position.
+    /// Appends a record to the write buffer, and returns its position. The buffer is written by the
+    /// next [`Self::append`] or [`Self::sync`], or when it is full. Until then readers do not find
+    /// the record, and it is lost if the process exits.
     ///
     /// # Errors
     /// As [`Self::append`].
     pub fn append_buffered(&mut self, parts: &[&[u8]]) -> Result<u64, LogError> {
-        self.check()?;
+        self.check_usable()?;
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let max = self.options.max_record_bytes.min(u32::MAX as usize);
         if bytes == 0 || bytes > max {
             return Err(LogError::Size { bytes, max });
         }
-        let total = RECORD_HEADER_BYTES + bytes as u64;
-        let used = self.active.len() + self.buffer.len() as u64;
-        if used > SEGMENT_HEADER_BYTES && used + total > self.options.segment_bytes {
+
+        // An empty segment takes any record, even one that exceeds the segment size.
+        let record_bytes = RECORD_HEADER_BYTES + bytes as u64;
+        let used_bytes = self.active.len() + self.buffer.len() as u64;
+        let has_records = used_bytes > SEGMENT_HEADER_BYTES;
+        if has_records && used_bytes + record_bytes > self.options.segment_bytes {
             self.sync()?;
             self.begin_segment(self.active.end())?;
         }
+
+        // Encode the record with a zero checksum, which is filled in below.
         let salt = self.active.salt.unwrap_or_default();
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&marker(salt));
         self.buffer.extend_from_slice(&[0; 4]);
         self.buffer.extend_from_slice(&(bytes as u32).to_le_bytes());
-        self.buffer.extend_from_slice(&self.durable.to_le_bytes());
+        self.buffer
+            .extend_from_slice(&self.durable_position.to_le_bytes());
         for part in parts {
             self.buffer.extend_from_slice(part);
         }
+
         let record = &mut self.buffer[start..];
         let (header, payload) = record.split_at(RECORD_HEADER_BYTES as usize);
         let crc = checksum(salt, &header[8..], payload);
         record[4..8].copy_from_slice(&crc.to_le_bytes());
 
         let position = self.active.end() + start as u64;
-        if self.buffer.len() > KEPT_BUFFER_BYTES {
-            self.write()?;
+        if self.buffer.len() > MAX_BUFFER_BYTES {
+            self.write_buffer()?;
         }
         Ok(position)
     }
 
-    /// Writes the records that have gathered.
-    fn write(&mut self) -> Result<(), LogError> {
+    /// Writes the buffered records to the active segment.
+    fn write_buffer(&mut self) -> Result<(), LogError> {
         if self.buffer.is_empty() {
             return Ok(());
         }
+
         let offset = self.active.len();
         let written = self.file.write_all_at(&self.buffer, offset);
-        self.guard(written, "write")?;
+        self.refuse_on_error(written, "write")?;
         let end = offset + self.buffer.len() as u64;
         self.active.len.store(end, Ordering::Release);
-        if self.buffer.capacity() > KEPT_BUFFER_BYTES {
+
+        if self.buffer.capacity() > MAX_BUFFER_BYTES {
             self.buffer = Vec::new();
         } else {
             self.buffer.clear();
@@ -323,39 +352,43 @@ impl RecordLog {
     /// Makes everything appended so far durable.
     ///
     /// # Errors
-    /// Every error is final.
+    /// Every error is fatal.
     pub fn sync(&mut self) -> Result<(), LogError> {
-        self.check()?;
-        self.write()?;
-        if self.durable < self.active.end() {
-            let began = Instant::now();
+        self.check_usable()?;
+        self.write_buffer()?;
+
+        if self.durable_position < self.active.end() {
+            let started_at = Instant::now();
             let synced = self.file.sync_data();
-            self.guard(synced, "sync")?;
-            let took = began.elapsed();
-            if took >= SLOW_SYNC {
-                let (log, took_ms) = (self.dir.display(), took.as_millis());
+            self.refuse_on_error(synced, "sync")?;
+
+            let took = started_at.elapsed();
+            if took >= SLOW_SYNC_THRESHOLD {
+                let log = self.dir.display();
+                let took_ms = took.as_millis();
                 tracing::warn!(%log, took_ms, "slow fsync is delaying votes; check what else writes to this disk");
             }
-            self.durable = self.active.end();
+            self.durable_position = self.active.end();
         }
         Ok(())
     }
 
-    /// Removes the segments that end at or below a position; never the one that is written.
+    /// Removes the segments that end at or below `position`, except the active segment.
     ///
     /// # Errors
     /// When a file cannot be removed.
     pub fn drop_below(&mut self, position: u64) -> Result<(), LogError> {
-        let old: Vec<_> = self
+        let old_segments: Vec<_> = self
             .reader
             .snapshot()
             .into_iter()
             .filter(|segment| segment.end() <= position && segment.base != self.active.base)
             .collect();
-        if old.is_empty() || self.options.access == Access::ReadOnly {
+        if old_segments.is_empty() || self.options.access == Access::ReadOnly {
             return Ok(());
         }
-        for segment in &old {
+
+        for segment in &old_segments {
             fs::remove_file(&segment.path).at("remove", &segment.path)?;
             let mut segments = self.reader.segments.write();
             segments.remove(&segment.base);
@@ -363,11 +396,12 @@ impl RecordLog {
         Ok(sync_dir(&self.dir)?)
     }
 
-    /// Continues at `position` if the log has lost its tail up to there; the gap reads as damage. A checkpoint or an index may still
-    /// name the lost positions, so new records must not reuse them.
+    /// Continues at `position` if the log has lost its tail up to there; the gap reads as damage. A
+    /// checkpoint or an index may still name the lost positions, so new records must not reuse
+    /// them.
     ///
     /// # Errors
-    /// Every error is final.
+    /// Every error is fatal.
     pub fn skip_to(&mut self, position: u64) -> Result<(), LogError> {
         self.sync()?;
         if position > self.end() {
@@ -376,6 +410,7 @@ impl RecordLog {
         Ok(())
     }
 
+    /// Closes the active segment, and starts a new one at position `base`.
     fn begin_segment(&mut self, base: u64) -> Result<(), LogError> {
         let access = self.options.access;
         let next = create_segment(&self.dir, base, access)
@@ -384,12 +419,14 @@ impl RecordLog {
             Ok(next) => next,
             Err(e) => return Err(self.refuse(e)),
         };
+
+        // The closed segment reaches up to `base`, so that a skipped gap reads as damage.
         let closed = Arc::new(Segment {
             base: self.active.base,
             path: self.active.path.clone(),
             salt: self.active.salt,
             len: AtomicU64::new(base - self.active.base),
-            // Records in an overlay would be lost with its handle.
+            // A read-only log keeps its writes in an overlay, which would be lost with the handle.
             file: self
                 .active
                 .file
@@ -400,14 +437,15 @@ impl RecordLog {
         segments.insert(closed.base, closed);
         segments.insert(segment.base, Arc::clone(&segment));
         drop(segments);
-        self.durable = segment.end();
+
+        self.durable_position = segment.end();
         self.active = segment;
         self.file = file;
         Ok(())
     }
 
-    /// Makes every further write fail, as on a broken disk: the log writes through a read-only handle. For
-    /// tests.
+    /// Makes every further write fail, as on a broken disk: the log writes through a read-only
+    /// handle. For tests.
     ///
     /// # Errors
     /// When the segment cannot be opened.
@@ -417,23 +455,29 @@ impl RecordLog {
         Ok(())
     }
 
-    fn check(&self) -> Result<(), LogError> {
-        match &self.refused {
+    /// Fails if an earlier write or sync failed.
+    fn check_usable(&self) -> Result<(), LogError> {
+        match &self.fatal_error {
             Some(why) => Err(LogError::Refused(Arc::clone(why))),
             None => Ok(()),
         }
     }
 
-    fn guard(&mut self, result: io::Result<()>, action: &'static str) -> Result<(), LogError> {
+    /// Makes the log refuse all further use if `result` is an error.
+    fn refuse_on_error(
+        &mut self,
+        result: io::Result<()>,
+        action: &'static str,
+    ) -> Result<(), LogError> {
         result
             .at(action, &self.active.path)
             .map_err(|error| self.refuse(error))
     }
 
-    /// Makes the log refuse all further use for this reason.
+    /// Makes the log refuse all further use because of `error`.
     fn refuse(&mut self, error: FileError) -> LogError {
         let error = Arc::new(error);
-        self.refused = Some(Arc::clone(&error));
+        self.fatal_error = Some(Arc::clone(&error));
         LogError::Write(error)
     }
 }

@@ -11,8 +11,8 @@ use parking_lot::RwLock;
 use super::{
     LogError, LogOptions, Record, Stretch,
     segment::{
-        SEGMENT_HEADER_BYTES, ScanStep, Segment, after, find_record, list_segments, read_record,
-        step,
+        SEGMENT_HEADER_BYTES, ScanStep, Segment, find_record, list_segments, read_record,
+        record_end, scan_step,
     },
 };
 use crate::access::DataFile;
@@ -20,13 +20,14 @@ use crate::access::DataFile;
 /// Reads a log, also while it is written.
 #[derive(Clone, Debug)]
 pub struct LogReader {
+    /// The segments by the position of their first byte.
     pub(super) segments: Arc<RwLock<BTreeMap<u64, Arc<Segment>>>>,
     pub(super) max_record_bytes: usize,
 }
 
 impl LogReader {
-    /// Opens a log for reading alone: nothing is locked, cut or created. For tools and tests that
-    /// read the log of a node that may be running.
+    /// Opens a log only for reading: nothing is locked, cut or created. This is for tools and tests
+    /// that read the log of a node that may be running.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -38,6 +39,7 @@ impl LogReader {
         })
     }
 
+    /// Returns the current segments, oldest first.
     pub(super) fn snapshot(&self) -> Vec<Arc<Segment>> {
         let segments = self.segments.read();
         segments.values().cloned().collect()
@@ -49,7 +51,7 @@ impl LogReader {
         (position < segment.end()).then(|| Arc::clone(segment))
     }
 
-    /// The payload of the record at a position.
+    /// Returns the payload of the record at a position.
     ///
     /// # Errors
     /// [`LogError::Damaged`] when there is no whole record there.
@@ -62,6 +64,7 @@ impl LogReader {
                 why: "no segment holds this position",
             });
         };
+
         let offset = position - segment.base;
         let file = segment.open()?;
         match read_record(&file, &segment, offset, self.max_record_bytes)? {
@@ -70,16 +73,16 @@ impl LogReader {
         }
     }
 
-    /// Positions of the segments' first bytes, and of the end of the log.
+    /// Returns the position at which each segment starts, and the end of the log.
     pub fn bounds(&self) -> (Vec<u64>, u64) {
         let segments = self.segments.read();
         let end = segments.values().next_back().map_or(0, |s| s.end());
         (segments.keys().copied().collect(), end)
     }
 
-    /// The records from a position on, which must be that of a record or of a segment. Damage is
-    /// an item of its own; the records behind it follow. A torn tail of a log that is being
-    /// written looks like damage at the end.
+    /// Returns the records from `from` on, which must be the position of a record or a segment.
+    /// Damage is yielded as an item, followed by the records after it. While the log is being
+    /// written, a torn tail looks like damage at the end.
     pub fn records(&self, from: u64) -> Records {
         Records {
             segments: self
@@ -88,12 +91,12 @@ impl LogReader {
                 .filter(|segment| segment.end() > from)
                 .collect(),
             current: None,
-            from,
+            start_position: from,
             max_record_bytes: self.max_record_bytes,
         }
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments.
     pub fn total_bytes(&self) -> u64 {
         self.snapshot().iter().map(|s| s.len()).sum()
     }
@@ -111,8 +114,9 @@ pub enum Item {
 /// Iterator over the records of a log.
 pub struct Records {
     segments: VecDeque<Arc<Segment>>,
+    /// The segment that is being scanned, its file, and the offset of the next record.
     current: Option<(Arc<Segment>, Arc<DataFile>, u64)>,
-    from: u64,
+    start_position: u64,
     max_record_bytes: usize,
 }
 
@@ -127,7 +131,7 @@ impl Records {
                     return Ok(Some(Item::Damage(segment.stretch(0, segment.len()))));
                 }
                 let offset = self
-                    .from
+                    .start_position
                     .saturating_sub(segment.base)
                     .max(SEGMENT_HEADER_BYTES);
                 let file = segment.open()?;
@@ -136,12 +140,16 @@ impl Records {
             let Some((segment, file, offset)) = &mut self.current else {
                 return Ok(None);
             };
-            match step(file, segment, *offset, self.max_record_bytes)? {
+
+            match scan_step(file, segment, *offset, self.max_record_bytes)? {
                 ScanStep::End => self.current = None,
-                ScanStep::Record { offset: at, record } => {
-                    *offset = after(at, &record.payload);
+                ScanStep::Record {
+                    offset: record_offset,
+                    record,
+                } => {
+                    *offset = record_end(record_offset, &record.payload);
                     return Ok(Some(Item::Record(Record {
-                        position: segment.base + at,
+                        position: segment.base + record_offset,
                         payload: record.payload,
                     })));
                 }

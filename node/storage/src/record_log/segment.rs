@@ -23,17 +23,20 @@ pub(super) const SEGMENT_HEADER_BYTES: u64 = 32;
 /// Size of a record without its payload.
 pub const RECORD_HEADER_BYTES: u64 = 20;
 const EXTENSION: &str = "log";
-/// Bytes read at once while the next readable record is searched behind unreadable bytes.
-const SEARCH_CHUNK: usize = 64 << 10;
+/// How many bytes are read at once when searching for the next readable record after damage.
+const SEARCH_CHUNK_BYTES: usize = 64 << 10;
+
+/// One file of a log.
 #[derive(Debug)]
 pub(super) struct Segment {
+    /// The position in the log of the file's first byte.
     pub(super) base: u64,
     pub(super) path: PathBuf,
-    /// `None`: the header is unreadable, and with it the segment.
+    /// `None` if the header is unreadable, which makes the whole segment unreadable.
     pub(super) salt: Option<u64>,
     /// Length of the valid part of the file.
     pub(super) len: AtomicU64,
-    /// Open for the segment that is written; the others are opened for each read.
+    /// The open file of the active segment. Other segments are opened for each read.
     pub(super) file: Option<Arc<DataFile>>,
 }
 
@@ -65,6 +68,7 @@ impl Segment {
         }
     }
 
+    /// Returns the range of the log between two offsets in this segment.
     pub(super) fn stretch(&self, from: u64, to: u64) -> Stretch {
         Stretch {
             path: self.path.clone(),
@@ -76,9 +80,11 @@ impl Segment {
 
 pub(super) struct RawRecord {
     pub(super) payload: Vec<u8>,
-    pub(super) durable: u64,
+    /// The position up to which the log was on disk when this record was written.
+    pub(super) durable_position: u64,
 }
 
+/// Returns the four bytes with which every record of a segment starts.
 pub(super) fn marker(salt: u64) -> [u8; 4] {
     let [a, b, c, d, ..] = salt.to_be_bytes();
     [a, b, c, d]
@@ -111,6 +117,7 @@ pub(super) fn read_record(
     if offset + RECORD_HEADER_BYTES > end {
         return Ok(Err("the segment ends within a record's header"));
     }
+
     let mut header = [0; RECORD_HEADER_BYTES as usize];
     if let Err(e) = file.read_exact_at(&mut header, offset) {
         return short_read(e, &segment.path);
@@ -118,6 +125,7 @@ pub(super) fn read_record(
     if header[..4] != marker(salt) {
         return Ok(Err("no record starts here"));
     }
+
     let length = le32(&header[8..12]) as usize;
     if length == 0 || length > max_record_bytes {
         return Ok(Err("the length of the record is out of bounds"));
@@ -125,6 +133,7 @@ pub(super) fn read_record(
     if offset + RECORD_HEADER_BYTES + length as u64 > end {
         return Ok(Err("the segment ends within a record"));
     }
+
     let mut payload = vec![0; length];
     if let Err(e) = file.read_exact_at(&mut payload, offset + RECORD_HEADER_BYTES) {
         return short_read(e, &segment.path);
@@ -132,9 +141,10 @@ pub(super) fn read_record(
     if checksum(salt, &header[8..], &payload) != le32(&header[4..8]) {
         return Ok(Err("the checksum of the record is wrong"));
     }
+
     Ok(Ok(RawRecord {
         payload,
-        durable: le64(&header[12..20]),
+        durable_position: le64(&header[12..20]),
     }))
 }
 
@@ -150,7 +160,7 @@ pub(super) fn short_read<T>(
     }
 }
 
-/// Offset of the first readable record at or behind `from`.
+/// Returns the offset of the first readable record at or after `from`.
 pub(super) fn find_record(
     file: &DataFile,
     segment: &Segment,
@@ -161,32 +171,38 @@ pub(super) fn find_record(
         return Ok(None);
     };
     let marker = marker(salt);
-    let mut chunk = vec![0; SEARCH_CHUNK];
-    let mut at = from;
-    while at + RECORD_HEADER_BYTES <= segment.len() {
-        let read = file.read_at(&mut chunk, at).at("read", &segment.path)?;
-        if read < marker.len() {
+    let mut chunk = vec![0; SEARCH_CHUNK_BYTES];
+    let mut chunk_offset = from;
+
+    while chunk_offset + RECORD_HEADER_BYTES <= segment.len() {
+        let bytes_read = file
+            .read_at(&mut chunk, chunk_offset)
+            .at("read", &segment.path)?;
+        if bytes_read < marker.len() {
             return Ok(None);
         }
-        for (i, window) in chunk[..read].windows(marker.len()).enumerate() {
-            let offset = at + i as u64;
+
+        for (i, window) in chunk[..bytes_read].windows(marker.len()).enumerate() {
+            let offset = chunk_offset + i as u64;
             if window == marker && read_record(file, segment, offset, max_record_bytes)?.is_ok() {
                 return Ok(Some(offset));
             }
         }
-        at += (read + 1 - marker.len()) as u64;
+
+        // Overlap the chunks, because a marker may lie across their boundary.
+        chunk_offset += (bytes_read + 1 - marker.len()) as u64;
     }
     Ok(None)
 }
 
-/// One step of a scan.
+/// What a scan finds at an offset in a segment.
 pub(super) enum ScanStep {
     Record { offset: u64, record: RawRecord },
     Unreadable { from: u64 },
     End,
 }
 
-pub(super) fn step(
+pub(super) fn scan_step(
     file: &DataFile,
     segment: &Segment,
     offset: u64,
@@ -195,48 +211,49 @@ pub(super) fn step(
     if offset >= segment.len() {
         return Ok(ScanStep::End);
     }
-    Ok(
-        match read_record(file, segment, offset, max_record_bytes)? {
-            Ok(record) => ScanStep::Record { offset, record },
-            Err(_) => ScanStep::Unreadable { from: offset },
-        },
-    )
+
+    match read_record(file, segment, offset, max_record_bytes)? {
+        Ok(record) => Ok(ScanStep::Record { offset, record }),
+        Err(_) => Ok(ScanStep::Unreadable { from: offset }),
+    }
 }
 
-pub(super) fn after(offset: u64, payload: &[u8]) -> u64 {
+/// Returns the offset just past the record that starts at `offset`.
+pub(super) fn record_end(offset: u64, payload: &[u8]) -> u64 {
     offset + RECORD_HEADER_BYTES + payload.len() as u64
 }
 
-/// Returns whether a record behind `from` shows that the bytes at `from` were on disk.
+/// Returns whether a later record proves that the bytes at `from` were once durable.
 pub(super) fn was_durable(
     file: &DataFile,
     segment: &Segment,
     from: u64,
     max_record_bytes: usize,
 ) -> Result<bool, FileError> {
-    let mut search = from + 1;
-    while let Some(offset) = find_record(file, segment, search, max_record_bytes)? {
+    let mut search_from = from + 1;
+    while let Some(offset) = find_record(file, segment, search_from, max_record_bytes)? {
         let Ok(record) = read_record(file, segment, offset, max_record_bytes)? else {
             return Ok(false);
         };
-        if record.durable > segment.base + from {
+        if record.durable_position > segment.base + from {
             return Ok(true);
         }
-        search = after(offset, &record.payload);
+        search_from = record_end(offset, &record.payload);
     }
     Ok(false)
 }
 
-pub(super) fn cut(segment: &Segment, at: u64, access: Access) -> Result<(), FileError> {
+/// Shortens a segment durably. With read-only access, the file itself stays as it is.
+pub(super) fn truncate(segment: &Segment, new_len: u64, access: Access) -> Result<(), FileError> {
     access.change(|| {
         let file = OpenOptions::new()
             .write(true)
             .open(&segment.path)
             .at("open", &segment.path)?;
-        file.set_len(at).at("cut", &segment.path)?;
+        file.set_len(new_len).at("cut", &segment.path)?;
         file.sync_all().at("sync", &segment.path)
     })?;
-    segment.len.store(at, Ordering::Release);
+    segment.len.store(new_len, Ordering::Release);
     Ok(())
 }
 
@@ -256,6 +273,7 @@ pub(super) fn create_segment(
     header[16..24].copy_from_slice(&salt.to_le_bytes());
     let crc = crc32c::crc32c(&header[..24]);
     header[24..28].copy_from_slice(&crc.to_le_bytes());
+
     let path = segment_path(dir, base);
     access.change(|| write_atomic(&path, &header))?;
     Ok(Arc::new(Segment {
@@ -285,11 +303,13 @@ pub(super) fn open_for_writing(
     Ok((Arc::new(segment), file))
 }
 
+/// Returns the segments in `dir` by the position of their first byte.
 pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, FileError> {
     let mut segments = BTreeMap::new();
     if !dir.try_exists().at("stat", dir)? {
         return Ok(segments);
     }
+
     for entry in fs::read_dir(dir).at("read directory", dir)? {
         let path = entry.at("read directory", dir)?.path();
         let base = path
@@ -300,7 +320,7 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
         if let Some(base) = base {
             let file = File::open(&path).at("open", &path)?;
             let len = file.metadata().at("stat", &path)?.len();
-            let salt = read_header(&file, &path, base)?;
+            let salt = read_salt(&file, &path, base)?;
             let segment = Segment {
                 base,
                 path,
@@ -311,8 +331,9 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
             segments.insert(base, Arc::new(segment));
         }
     }
-    // A segment that does not reach the next one lost its end: its length is what it should be,
-    // so that the missing part shows as damage.
+
+    // A segment that ends before the next one starts has lost its tail. Give each segment the
+    // length that it should have, so that the missing part shows as damage.
     let bases: Vec<u64> = segments.keys().copied().collect();
     for pair in bases.windows(2) {
         if let [base, next] = pair
@@ -324,14 +345,16 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
     Ok(segments)
 }
 
-pub(super) fn read_header(file: &File, path: &Path, base: u64) -> Result<Option<u64>, FileError> {
+/// Returns the salt from a segment's header, or `None` if the header is damaged.
+pub(super) fn read_salt(file: &File, path: &Path, base: u64) -> Result<Option<u64>, FileError> {
     let mut header = [0; SEGMENT_HEADER_BYTES as usize];
     match file.read_exact_at(&mut header, 0) {
         Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         other => other.at("read", path)?,
     }
-    let whole = header[..8] == MAGIC
+
+    let is_intact = header[..8] == MAGIC
         && le64(&header[8..16]) == base
         && le32(&header[24..28]) == crc32c::crc32c(&header[..24]);
-    Ok(whole.then(|| le64(&header[16..24])))
+    Ok(is_intact.then(|| le64(&header[16..24])))
 }

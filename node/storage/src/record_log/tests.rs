@@ -48,7 +48,7 @@ fn last_segment(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn what_was_appended_is_read() {
+fn appended_records_are_read_back_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let positions = filled(dir.path(), 100, 10);
     let (mut log, report, seen) = open(dir.path());
@@ -109,7 +109,7 @@ fn a_scan_can_begin_at_a_record() {
 }
 
 #[test]
-fn sizes_are_bounded() {
+fn empty_and_oversized_records_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, ..) = open(dir.path());
     for bytes in [0, 1025] {
@@ -165,7 +165,7 @@ fn a_tail_of_zeros_is_cut() {
 }
 
 #[test]
-fn each_flipped_byte_is_seen() {
+fn each_flipped_byte_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let positions = filled(dir.path(), 8, 1);
     let path = last_segment(dir.path());
@@ -244,7 +244,7 @@ fn a_closed_segment_is_never_cut() {
 }
 
 #[test]
-fn old_segments_go() {
+fn old_segments_are_dropped_but_never_the_active_one() {
     let dir = tempfile::tempdir().unwrap();
     let positions = filled(dir.path(), 60, 1);
     let (mut log, ..) = open(dir.path());

@@ -13,7 +13,7 @@ fn read_all(sorter: Sorter) -> Vec<Record> {
 
 proptest! {
     #[test]
-    fn runs_give_what_sorting_in_memory_gives(
+    fn merging_runs_matches_a_stable_sort_in_memory(
         records in prop::collection::vec(
             (prop::collection::vec(0..4u8, 0..4), prop::collection::vec(any::<u8>(), 0..40)),
             0..300,
@@ -33,7 +33,7 @@ proptest! {
 }
 
 #[test]
-fn what_fits_into_memory_needs_no_disk() {
+fn records_that_fit_into_memory_need_no_disk() {
     let mut sorter = Sorter::new(Path::new("/nowhere"));
     for key in [3, 1, 2] {
         sorter.push(&[key], b"value").unwrap();

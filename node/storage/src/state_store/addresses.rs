@@ -1,7 +1,9 @@
-//! The index of transactions by address: who sent one, who received it, or which contract it created.
+//! The index of transactions by address: who sent one, who received it, or which contract it
+//! created.
 //!
-//! A node keeps it by setting. It begins where it was switched on, and grows downwards with the older blocks that are
-//! fetched, as long as no block is missing in between: what it has from [`Base::addresses_from`] on is complete.
+//! The index is optional. It starts at the height where it was enabled, and grows downwards as
+//! older blocks are fetched, as long as no block is missing in between. From
+//! [`Base::addresses_from`] on, the index is complete.
 
 use std::ops::Range;
 
@@ -13,29 +15,33 @@ use redb::{ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, Writ
 use super::{ENTRY_BYTES, Pending, StateStore, StoreError, base::Base};
 use crate::schema::{ADDRESSES, ADDRESSES_FROM, META, read_height};
 
-/// Place of a transaction: the height of its block, and its index there.
+/// The position of a transaction: the height of its block, and its index in that block.
 pub type TxPosition = (u64, u32);
 
 /// The end of a range from which transactions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Descending by place.
+    /// Descending by position.
     NewestFirst,
-    /// Ascending by place.
+    /// Ascending by position.
     OldestFirst,
 }
 
 impl Order {
-    /// Returns the first `most` items, in this order, of an ascending sequence.
-    pub fn take<T>(self, ascending: impl DoubleEndedIterator<Item = T>, most: usize) -> Vec<T> {
+    /// Returns the first `max_items` items, in this order, of an ascending sequence.
+    pub fn take<T>(
+        self,
+        ascending: impl DoubleEndedIterator<Item = T>,
+        max_items: usize,
+    ) -> Vec<T> {
         match self {
-            Self::NewestFirst => ascending.rev().take(most).collect(),
-            Self::OldestFirst => ascending.take(most).collect(),
+            Self::NewestFirst => ascending.rev().take(max_items).collect(),
+            Self::OldestFirst => ascending.take(max_items).collect(),
         }
     }
 }
 
-/// An address with the place of a transaction, big-endian: ascending by address, then by age.
+/// An address with the position of a transaction, big-endian: ascending by address, then by age.
 pub type AddressKey = [u8; 32];
 
 fn key(address: &Address, (height, index): TxPosition) -> AddressKey {
@@ -46,8 +52,9 @@ fn key(address: &Address, (height, index): TxPosition) -> AddressKey {
     key
 }
 
-fn place(key: &AddressKey) -> TxPosition {
-    let (mut height, mut index) = ([0; 8], [0; 4]);
+fn position_of(key: &AddressKey) -> TxPosition {
+    let mut height = [0; 8];
+    let mut index = [0; 4];
     height.copy_from_slice(&key[20..28]);
     index.copy_from_slice(&key[28..]);
     (u64::from_be_bytes(height), u32::from_be_bytes(index))
@@ -56,12 +63,13 @@ fn place(key: &AddressKey) -> TxPosition {
 /// The table as of one checkpoint.
 pub(super) struct AddressTable {
     table: ReadOnlyTable<&'static AddressKey, ()>,
-    /// Lowest height from which on the table is complete.
-    from: u64,
+    /// The lowest height from which the table is complete.
+    complete_from: u64,
 }
 
 impl AddressTable {
-    /// Opens the table; `None` where the node keeps none.
+    /// Opens the table at the checkpoint of `height`. Returns `None` if the node keeps no such
+    /// index.
     pub(super) fn open(read: &ReadTransaction, height: u64) -> Result<Option<Self>, redb::Error> {
         let table = match read.open_table(ADDRESSES) {
             Ok(table) => table,
@@ -69,10 +77,14 @@ impl AddressTable {
             Err(error) => return Err(error.into()),
         };
         let stored = read.open_table(META)?.get(ADDRESSES_FROM)?;
-        let from = stored.and_then(|value| read_height(value.value()));
-        // Before its first checkpoint, the index has the blocks above this one.
-        let from = from.unwrap_or(height + 1);
-        Ok(Some(Self { table, from }))
+        // Until a checkpoint records where the index starts, it covers the blocks above `height`.
+        let complete_from = stored
+            .and_then(|value| read_height(value.value()))
+            .unwrap_or(height + 1);
+        Ok(Some(Self {
+            table,
+            complete_from,
+        }))
     }
 }
 
@@ -81,11 +93,11 @@ impl Pending {
     pub fn index_addresses(&mut self, height: u64, transactions: &[Tx]) {
         for (index, tx) in (0..).zip(transactions) {
             let sender = tx.sender();
-            let other = match tx.envelope().kind() {
+            let counterparty = match tx.envelope().kind() {
                 TxKind::Call(to) => to,
                 TxKind::Create => sender.create(tx.nonce()),
             };
-            for address in [sender, other] {
+            for address in [sender, counterparty] {
                 if self.addresses.insert(key(&address, (height, index))) {
                     self.bytes += ENTRY_BYTES;
                 }
@@ -93,35 +105,36 @@ impl Pending {
         }
     }
 
-    /// Returns the places of an address's transactions within a range, ascending.
+    /// Returns the positions of an address's transactions within a range, ascending.
     pub fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPosition>,
+        positions: Range<TxPosition>,
     ) -> impl DoubleEndedIterator<Item = TxPosition> {
         // An inverted range would panic.
-        let end = places.end.max(places.start);
-        let range = key(address, places.start)..key(address, end);
-        self.addresses.range(range).map(place)
+        let end = positions.end.max(positions.start);
+        let range = key(address, positions.start)..key(address, end);
+        self.addresses.range(range).map(position_of)
     }
 }
 
 impl StateStore {
-    /// Keeps the index of transactions by address from now on, or drops it; `None` leaves it as it is.
+    /// Enables the index of transactions by address, or deletes it. `None` changes nothing.
     ///
     /// # Errors
     /// When the store fails.
     pub fn with_addresses(mut self, wanted: Option<bool>) -> Result<Self, StoreError> {
         let switch = || -> Result<bool, redb::Error> {
-            let is_there = match self.database.begin_read()?.open_table(ADDRESSES) {
+            let has_table = match self.database.begin_read()?.open_table(ADDRESSES) {
                 Ok(_) => true,
                 Err(redb::TableError::TableDoesNotExist(_)) => false,
                 Err(error) => return Err(error.into()),
             };
-            let wanted = wanted.unwrap_or(is_there);
-            if is_there == wanted {
+            let wanted = wanted.unwrap_or(has_table);
+            if has_table == wanted {
                 return Ok(wanted);
             }
+
             let write = self.database.begin_write()?;
             if wanted {
                 write.open_table(ADDRESSES)?;
@@ -132,43 +145,47 @@ impl StateStore {
             write.commit()?;
             Ok(wanted)
         };
-        self.addresses = switch().map_err(|source| self.file.failed(source))?;
+
+        self.has_address_index = switch().map_err(|source| self.file.failed(source))?;
         Ok(self)
     }
 
     /// Returns whether the store keeps the index of transactions by address.
     pub fn has_addresses(&self) -> bool {
-        self.addresses
+        self.has_address_index
     }
 }
 
-/// Adds the blocks of a checkpoint.
+/// Indexes the transactions of a checkpoint's blocks. The first call sets where the index starts.
 pub(super) fn add(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
     insert(write, pending)?;
     let mut meta = write.open_table(META)?;
-    let is_set = meta.get(ADDRESSES_FROM)?.is_some();
+    let has_start_height = meta.get(ADDRESSES_FROM)?.is_some();
     if let Some(first) = pending.blocks.values().min()
-        && !is_set
+        && !has_start_height
     {
         meta.insert(ADDRESSES_FROM, first.to_be_bytes().as_slice())?;
     }
     Ok(())
 }
 
-/// Adds older blocks, if the index reaches down to them.
+/// Indexes the transactions of older blocks, unless that would leave a gap in the index.
 pub(super) fn add_older(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
     let heights = pending.blocks.values();
     let (Some(first), Some(last)) = (heights.clone().min(), heights.max()) else {
         return Ok(());
     };
+
     let mut meta = write.open_table(META)?;
-    let from = meta
+    let complete_from = meta
         .get(ADDRESSES_FROM)?
         .and_then(|value| read_height(value.value()));
-    if from.is_none_or(|from| from > last + 1) {
+    let would_leave_gap = complete_from.is_none_or(|from| from > last + 1);
+    if would_leave_gap {
         return Ok(());
     }
-    if from.is_some_and(|from| from > *first) {
+
+    if complete_from.is_some_and(|from| from > *first) {
         meta.insert(ADDRESSES_FROM, first.to_be_bytes().as_slice())?;
     }
     drop(meta);
@@ -184,33 +201,43 @@ fn insert(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error
 }
 
 impl Base {
-    /// Returns the lowest height from which on the index by address is complete; `None` where the node keeps none.
+    /// Returns the lowest height from which the index by address is complete, or `None` if the node
+    /// keeps no such index.
     pub fn addresses_from(&self) -> Option<u64> {
-        self.addresses.as_ref().map(|addresses| addresses.from)
+        self.addresses
+            .as_ref()
+            .map(|addresses| addresses.complete_from)
     }
 
-    /// Returns the places of an address's transactions within a range; at most so many.
+    /// Returns the positions of up to `max_items` of an address's transactions within a range.
     ///
     /// # Errors
     /// When the store fails.
     pub fn transactions_of(
         &self,
         address: &Address,
-        places: Range<TxPosition>,
+        positions: Range<TxPosition>,
         order: Order,
-        most: usize,
+        max_items: usize,
     ) -> Result<Vec<TxPosition>, StoreError> {
         let Some(addresses) = &self.addresses else {
             return Ok(Vec::new());
         };
-        if places.start >= places.end {
+        if positions.start >= positions.end {
             return Ok(Vec::new());
         }
-        let (lo, hi) = (key(address, places.start), key(address, places.end));
-        let range = addresses.table.range::<&AddressKey>(&lo..&hi);
-        let entries = range.map_err(|e| self.failed(e))?;
-        let places = entries.map(|entry| entry.map(|(key, _)| place(key.value())));
-        let found = order.take(places, most).into_iter();
-        found.collect::<Result<_, _>>().map_err(|e| self.failed(e))
+
+        let start = key(address, positions.start);
+        let end = key(address, positions.end);
+        let ascending = addresses
+            .table
+            .range::<&AddressKey>(&start..&end)
+            .map_err(|e| self.failed(e))?
+            .map(|entry| entry.map(|(key, _)| position_of(key.value())));
+        order
+            .take(ascending, max_items)
+            .into_iter()
+            .collect::<Result<_, _>>()
+            .map_err(|e| self.failed(e))
     }
 }

@@ -22,14 +22,14 @@ use crate::schema::{
 type Bytes32 = &'static [u8; 32];
 type Slice = &'static [u8];
 
-/// The store at one checkpoint: the state there, and the indexes up to there. [`Past`](super::Past) is the state at
-/// blocks before.
+/// The state and the indexes as of one checkpoint. [`Past`](super::Past) gives the state at earlier
+/// blocks.
 pub struct Base {
     pub(super) file: StoreFile,
     height: u64,
-    oldest: u64,
-    first_state: u64,
-    leaves: u64,
+    oldest_readable_height: u64,
+    first_state_height: u64,
+    leaf_count: u64,
     accounts: LevelsView<Bytes32, Slice>,
     storage: LevelsView<&'static [u8; 64], Slice>,
     account_branches: LevelsView<Slice, Slice>,
@@ -62,20 +62,20 @@ impl Base {
         height: u64,
     ) -> Result<Self, redb::Error> {
         let changes = read.open_table(CHANGES)?;
-        let first = changes.first()?.map(|(height, _)| height.value());
-        let (accounts, storage) = (
-            LevelsView::open(read, &ACCOUNTS)?,
-            LevelsView::open(read, &STORAGE)?,
-        );
+        let first_changed = changes.first()?.map(|(height, _)| height.value());
+        let accounts = LevelsView::open(read, &ACCOUNTS)?;
+        let storage = LevelsView::open(read, &STORAGE)?;
         let first_state = read.open_table(META)?.get(FIRST_STATE)?;
+
         Ok(Self {
             file: file.clone(),
-            first_state: first_state
+            first_state_height: first_state
                 .and_then(|value| read_height(value.value()))
                 .unwrap_or(0),
             height,
-            oldest: first.map_or(height, |first| first.saturating_sub(1)),
-            leaves: accounts.entries + storage.entries,
+            // The history of a block gives the state before that block.
+            oldest_readable_height: first_changed.map_or(height, |first| first.saturating_sub(1)),
+            leaf_count: accounts.entry_count + storage.entry_count,
             accounts,
             storage,
             account_branches: LevelsView::open(read, &ACCOUNT_BRANCHES)?,
@@ -97,63 +97,67 @@ impl Base {
         self.file.failed(source)
     }
 
-    /// Height of the checkpoint.
+    /// Returns the height of the checkpoint.
     pub fn height(&self) -> u64 {
         self.height
     }
 
-    /// Lowest height whose state can be read.
+    /// Returns the lowest height whose state can be read.
     pub fn oldest(&self) -> u64 {
-        self.oldest
+        self.oldest_readable_height
     }
 
-    /// Height of the state that the store began with; 0 also where that is not known.
+    /// Returns the height of the state that the store started with, or 0 if that is unknown.
     pub fn first_state(&self) -> u64 {
-        self.first_state
+        self.first_state_height
     }
 
-    /// Number of accounts and slots. In a large state, those that changed lately may count twice.
+    /// Returns the number of accounts and slots. In a large state, recently changed ones may count
+    /// twice.
     pub fn leaves(&self) -> u64 {
-        self.leaves
+        self.leaf_count
     }
 
-    /// Returns the places at which a transaction may be. The caller must compare its hash with that of the transaction there.
+    /// Returns the positions at which a transaction may be. The index may match only a prefix, so
+    /// the caller must compare `hash` with the hash of the transaction at each position.
     ///
     /// # Errors
     /// When the store fails.
     pub fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
-        let whole = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
-        match (whole, &self.short_transactions) {
-            (Some(place), _) => Ok(vec![place.value()]),
+        let by_full_hash = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
+        match (by_full_hash, &self.short_transactions) {
+            (Some(position), _) => Ok(vec![position.value()]),
             (None, Some(index)) => index.places(hash).map_err(|e| self.failed(e)),
             (None, None) => Ok(Vec::new()),
         }
     }
 
-    /// Height of a block.
+    /// Returns the height of the block with this hash.
     ///
     /// # Errors
     /// When the store fails.
     pub fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
         let found = self.blocks.get(&hash.0).map_err(|e| self.failed(e))?;
-        Ok(found.map(|place| place.value()))
+        Ok(found.map(|height| height.value()))
     }
 
-    /// Returns the heights above `after`, ascending, of blocks by which the epochs can be followed; at most so many.
+    /// Returns up to `max_items` ascending heights above `after` whose blocks carry an epoch record
+    /// or were adopted by one.
     ///
     /// # Errors
     /// When the store fails.
-    pub fn epoch_blocks(&self, after: u64, most: usize) -> Result<Vec<u64>, StoreError> {
-        let range = self.epochs.range(after.saturating_add(1)..=self.height());
-        let range = range.map_err(|e| self.failed(e))?.take(most);
-        let heights = range.map(|entry| entry.map(|(height, _)| height.value()));
-        heights
+    pub fn epoch_blocks(&self, after: u64, max_items: usize) -> Result<Vec<u64>, StoreError> {
+        self.epochs
+            .range(after.saturating_add(1)..=self.height())
+            .map_err(|e| self.failed(e))?
+            .take(max_items)
+            .map(|entry| entry.map(|(height, _)| height.value()))
             .collect::<Result<_, _>>()
             .map_err(|e| self.failed(e))
     }
 }
 
-/// A stored slot.
+/// Decodes the stored value of a slot.
 pub(super) fn slot_value(bytes: &[u8]) -> Result<U256, StateError> {
     read_value(bytes).ok_or_else(|| StateError("a stored slot is too long".into()))
 }
@@ -200,8 +204,9 @@ impl FlatState for Base {
         hi: B256,
         f: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError> {
-        let (lo, hi) = (slot_key(account, &lo), slot_key(account, &hi));
-        let range = self.storage.range(&lo, &hi);
+        let first = slot_key(account, &lo);
+        let last = slot_key(account, &hi);
+        let range = self.storage.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, value) = entry.map_err(|e| self.failed(e))?;
             let value = slot_value(value.value())?;
@@ -217,10 +222,14 @@ impl FlatState for Base {
             None => &self.account_branches,
             Some(_) => &self.storage_branches,
         };
-        let found = table.get(key.encode().as_slice());
-        let found = found.map_err(|e| self.failed(e))?;
-        let found = found.filter(|value| !value.value().is_empty());
-        let decoded = found.map(|value| Branch::decode(value.value()).map(Arc::new));
-        decoded.transpose()
+        let found = table
+            .get(key.encode().as_slice())
+            .map_err(|e| self.failed(e))?;
+
+        // An empty value marks a removed branch.
+        found
+            .filter(|value| !value.value().is_empty())
+            .map(|value| Branch::decode(value.value()).map(Arc::new))
+            .transpose()
     }
 }

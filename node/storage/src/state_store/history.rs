@@ -1,7 +1,8 @@
 //! The state at blocks before the checkpoint.
 //!
-//! For each block the store keeps what it changed, as it was before. An account at height H is what the first block above H
-//! that changed it found there, and what it is now when none did: one look-up, however long the history is.
+//! For each block, the store keeps the values that the block overwrote. The value of an account at
+//! height H is the one saved by the first block above H that changed it, or the current value if no
+//! block did. That takes one lookup, however long the history is.
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -22,29 +23,30 @@ use crate::schema::{
     ACCOUNT_HISTORY, CHANGES, STORAGE_HISTORY, encode_account, read_account, slot_key, trimmed,
 };
 
-/// Fewest blocks whose state a node keeps: what `latest` was when a client asked for it is still there when it uses the
-/// answer (geth keeps as many).
+/// The minimum number of blocks whose state a node keeps, as in geth. A client that has looked up
+/// the `latest` block can then still read that block's state.
 pub const MIN_STATE_BLOCKS: u64 = 128;
 
-/// Most accounts and slots whose history goes with one checkpoint, some seconds of work: a shorter setting takes effect
-/// step by step and holds up no checkpoint. A checkpoint adds fewer.
-const MAX_PRUNED: usize = 200_000;
+/// The most accounts and slots whose history one checkpoint prunes, which is some seconds of work.
+/// A shorter retention therefore takes effect gradually, and stalls no checkpoint. A checkpoint
+/// adds fewer entries than this.
+const MAX_PRUNED_PER_CHECKPOINT: usize = 200_000;
 
 /// How far back the state of blocks is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateHistory {
-    /// Of every block: an archive node.
+    /// Keep the state of every block, as an archive node does.
     All,
-    /// Of so many blocks before the newest one.
+    /// Keep the state of this many blocks before the newest one.
     Blocks(u64),
-    /// Of the blocks of this time, and of at least [`MIN_STATE_BLOCKS`].
+    /// Keep the state for this long, and for at least [`MIN_STATE_BLOCKS`] blocks.
     Time(Duration),
 }
 
 impl StateHistory {
-    /// Returns whether nobody needs what was there before the block at `height`. Both places are a height and a timestamp
-    /// in seconds.
-    fn is_past(self, (height, timestamp): (u64, u64), (newest, now): (u64, u64)) -> bool {
+    /// Returns whether the state before the block at `height` may be pruned. The arguments are the
+    /// height and the timestamp, in seconds, of that block and of the newest block.
+    fn has_expired(self, (height, timestamp): (u64, u64), (newest, now): (u64, u64)) -> bool {
         match self {
             Self::All => false,
             Self::Blocks(blocks) => height.saturating_add(blocks) <= newest,
@@ -56,7 +58,7 @@ impl StateHistory {
     }
 }
 
-/// What one block changed, as it was before.
+/// A reverse diff: the values that one block overwrote.
 #[derive(Debug)]
 pub struct Reverse {
     /// Height of the block.
@@ -67,30 +69,32 @@ pub struct Reverse {
     pub diff: StateDiff,
 }
 
-/// What one block changed: keys only.
+/// The keys of the accounts and slots that one block changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
     timestamp: u64,
     /// Keys of accounts.
     pub accounts: Vec<B256>,
-    /// Keys of accounts and slots.
+    /// For each slot, its account's key and its own.
     pub slots: Vec<(B256, B256)>,
 }
 
 impl Changed {
-    /// Returns the keys that a reverse difference names.
+    /// Returns the keys in a reverse diff.
     pub fn of(reverse: &Reverse) -> Self {
-        let storage = reverse.diff.storage.iter();
         Self {
             timestamp: reverse.timestamp,
             accounts: reverse.diff.accounts.keys().copied().collect(),
-            slots: storage
+            slots: reverse
+                .diff
+                .storage
+                .iter()
                 .flat_map(|(account, slots)| slots.keys().map(|slot| (*account, *slot)))
                 .collect(),
         }
     }
 
-    /// Number of accounts and slots.
+    /// Returns the number of accounts and slots.
     pub fn len(&self) -> usize {
         self.accounts.len() + self.slots.len()
     }
@@ -100,7 +104,8 @@ impl Changed {
         self.len() == 0
     }
 
-    /// Timestamp 8, number of accounts 4, both big-endian; the keys of accounts; those of slots with their account's.
+    /// Encodes the timestamp (8 bytes) and the number of accounts (4 bytes), both big-endian, then
+    /// the account keys, and then each slot's key preceded by its account's key.
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12 + 32 * self.accounts.len() + 64 * self.slots.len());
         out.extend_from_slice(&self.timestamp.to_be_bytes());
@@ -116,9 +121,9 @@ impl Changed {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (timestamp, rest) = bytes.split_first_chunk::<8>()?;
-        let (accounts, rest) = rest.split_first_chunk::<4>()?;
-        let length = 32 * u32::from_be_bytes(*accounts) as usize;
-        let (accounts, slots) = rest.split_at_checked(length)?;
+        let (account_count, rest) = rest.split_first_chunk::<4>()?;
+        let accounts_bytes = 32 * u32::from_be_bytes(*account_count) as usize;
+        let (accounts, slots) = rest.split_at_checked(accounts_bytes)?;
         let slots = slots.chunks_exact(64);
         slots.remainder().is_empty().then(|| Self {
             timestamp: u64::from_be_bytes(*timestamp),
@@ -130,21 +135,21 @@ impl Changed {
     }
 }
 
-fn account_at(account: &B256, height: u64) -> [u8; 40] {
+fn account_history_key(account: &B256, height: u64) -> [u8; 40] {
     let mut key = [0; 40];
     key[..32].copy_from_slice(account.as_slice());
     key[32..].copy_from_slice(&height.to_be_bytes());
     key
 }
 
-fn slot_at(account: &B256, slot: &B256, height: u64) -> [u8; 72] {
+fn slot_history_key(account: &B256, slot: &B256, height: u64) -> [u8; 72] {
     let mut key = [0; 72];
     key[..64].copy_from_slice(&slot_key(account, slot));
     key[64..].copy_from_slice(&height.to_be_bytes());
     key
 }
 
-/// Height in the last eight bytes of a key.
+/// Returns the height in the last eight bytes of a history key.
 fn height_in(key: &[u8]) -> u64 {
     let height = key
         .last_chunk()
@@ -152,7 +157,8 @@ fn height_in(key: &[u8]) -> u64 {
     u64::from_be_bytes(*height)
 }
 
-/// Adds what the blocks of a checkpoint changed, and removes what is older than `keep` at the newest block, a height and a timestamp.
+/// Adds the history of a checkpoint's blocks, and prunes the history that `keep` does not cover.
+/// `newest` is the height and timestamp of the newest block.
 pub(super) fn update(
     levels: &mut LevelWriter<'_>,
     history: &[Arc<Reverse>],
@@ -160,24 +166,31 @@ pub(super) fn update(
     newest: (u64, u64),
 ) -> Result<(), redb::Error> {
     let mut changes = levels.write.open_table(CHANGES)?;
-    let (mut accounts, mut slots) = (Run::default(), Run::default());
+    let mut accounts = Run::default();
+    let mut slots = Run::default();
+
     for reverse in history {
         let changed = Changed::of(reverse).encode();
         changes.insert(reverse.height, changed.as_slice())?;
         for (key, account) in &reverse.diff.accounts {
             accounts.push(
-                &account_at(key, reverse.height),
+                &account_history_key(key, reverse.height),
                 &encode_account(account.as_ref()),
             );
         }
         for (account, storage) in &reverse.diff.storage {
             for (slot, value) in storage {
-                slots.push(&slot_at(account, slot, reverse.height), &trimmed(value));
+                slots.push(
+                    &slot_history_key(account, slot, reverse.height),
+                    &trimmed(value),
+                );
             }
         }
     }
-    let mut removed = 0;
-    while removed < MAX_PRUNED {
+
+    // Prune the oldest blocks by overwriting their entries with empty values.
+    let mut pruned_entries = 0;
+    while pruned_entries < MAX_PRUNED_PER_CHECKPOINT {
         let first = changes.first()?;
         let Some((height, changed)) =
             first.map(|(height, changed)| (height.value(), Changed::decode(changed.value())))
@@ -185,19 +198,23 @@ pub(super) fn update(
             break;
         };
         let changed = changed.ok_or_else(|| redb::Error::Corrupted(unreadable(height).0))?;
-        if !keep.is_past((height, changed.timestamp), newest) {
+        if !keep.has_expired((height, changed.timestamp), newest) {
             break;
         }
+
         for account in &changed.accounts {
-            accounts.push(&account_at(account, height), &[]);
+            accounts.push(&account_history_key(account, height), &[]);
         }
         for (account, slot) in &changed.slots {
-            slots.push(&slot_at(account, slot, height), &[]);
+            slots.push(&slot_history_key(account, slot, height), &[]);
         }
         changes.remove(height)?;
-        removed += 1 + changed.len();
+        pruned_entries += 1 + changed.len();
     }
-    // Its height marks an entry as a tombstone: no state that can still be read depends on it.
+
+    // A history entry is a tombstone if its height is below the first block that is kept, because
+    // no readable state depends on it. An empty value alone also means a missing account or a zero
+    // slot.
     let first_kept = changes
         .first()?
         .map_or(u64::MAX, |(height, _)| height.value());
@@ -211,7 +228,8 @@ fn unreadable(height: u64) -> StateError {
 }
 
 impl Base {
-    /// Hands out what each block of a range changed, in order, until `f` returns false.
+    /// Calls `f` with the keys that each block in `heights` changed, in order, until `f` returns
+    /// false.
     ///
     /// # Errors
     /// When the store fails.
@@ -249,22 +267,24 @@ impl Past {
     }
 }
 
-/// Keeps, of the entries of one key, the first above a height.
-struct FirstAbove<V> {
+/// Collects the values that keys had at `height`: for each key, the first history entry above that
+/// height.
+struct ValuesAtHeight<V> {
     height: u64,
-    found: Vec<(B256, V)>,
+    values: Vec<(B256, V)>,
 }
 
-impl<V> FirstAbove<V> {
+impl<V> ValuesAtHeight<V> {
+    /// Considers one history entry. Entries must arrive sorted by key, and then by height.
     fn offer(
         &mut self,
         key: B256,
         height: u64,
         value: impl FnOnce() -> Result<V, StateError>,
     ) -> Result<(), StateError> {
-        let is_known = self.found.last().is_some_and(|(last, _)| *last == key);
-        if height > self.height && !is_known {
-            self.found.push((key, value()?));
+        let has_value = self.values.last().is_some_and(|(last, _)| *last == key);
+        if height > self.height && !has_value {
+            self.values.push((key, value()?));
         }
         Ok(())
     }
@@ -272,7 +292,8 @@ impl<V> FirstAbove<V> {
 
 impl FlatState for Past {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
-        let (first, last) = (account_at(key, self.height + 1), account_at(key, u64::MAX));
+        let first = account_history_key(key, self.height + 1);
+        let last = account_history_key(key, u64::MAX);
         let range = self.base.account_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
             Some(entry) => read_account(entry.map_err(|e| self.failed(e))?.1.value()),
@@ -281,8 +302,8 @@ impl FlatState for Past {
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        let first = slot_at(account, slot, self.height + 1);
-        let last = slot_at(account, slot, u64::MAX);
+        let first = slot_history_key(account, slot, self.height + 1);
+        let last = slot_history_key(account, slot, u64::MAX);
         let range = self.base.storage_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
             Some(entry) => slot_value(entry.map_err(|e| self.failed(e))?.1.value()),
@@ -301,11 +322,12 @@ impl FlatState for Past {
         hi: B256,
         f: &mut dyn FnMut(B256, &Account),
     ) -> Result<(), StateError> {
-        let mut changes = FirstAbove {
+        let mut changes = ValuesAtHeight {
             height: self.height,
-            found: Vec::new(),
+            values: Vec::new(),
         };
-        let (first, last) = (account_at(&lo, 0), account_at(&hi, u64::MAX));
+        let first = account_history_key(&lo, 0);
+        let last = account_history_key(&hi, u64::MAX);
         let range = self.base.account_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
@@ -314,8 +336,9 @@ impl FlatState for Past {
                 read_account(before.value())
             })?;
         }
+
         let diff = StateDiff {
-            accounts: changes.found.into_iter().collect(),
+            accounts: changes.values.into_iter().collect(),
             ..StateDiff::default()
         };
         Overlay::new(&*self.base, &diff).accounts_from(lo, hi, f)
@@ -328,25 +351,27 @@ impl FlatState for Past {
         hi: B256,
         f: &mut dyn FnMut(B256, U256),
     ) -> Result<(), StateError> {
-        let mut changes = FirstAbove {
+        let mut changes = ValuesAtHeight {
             height: self.height,
-            found: Vec::new(),
+            values: Vec::new(),
         };
-        let (first, last) = (slot_at(account, &lo, 0), slot_at(account, &hi, u64::MAX));
+        let first = slot_history_key(account, &lo, 0);
+        let last = slot_history_key(account, &hi, u64::MAX);
         let range = self.base.storage_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
             let slot = B256::from_slice(&key.value()[32..64]);
             changes.offer(slot, height_in(key.value()), || slot_value(before.value()))?;
         }
+
         let mut diff = StateDiff::default();
-        let slots = changes.found.into_iter().collect();
+        let slots = changes.values.into_iter().collect();
         diff.storage.insert(*account, slots);
         Overlay::new(&*self.base, &diff).storage_from(account, lo, hi, f)
     }
 
-    /// The tries of past blocks are not stored: their upper branches change with every block. They are computed from the
-    /// leaves where a proof is asked for.
+    /// Always fails. The tries of past blocks are not stored, because their upper branches change
+    /// with every block. When a proof is requested, they are computed from the leaves.
     fn branch(&self, _: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
         let height = self.height;
         Err(StateError(format!(

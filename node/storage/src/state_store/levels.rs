@@ -1,13 +1,16 @@
 //! Maps whose keys are hashes: the state, its history, and the indexes of transactions and blocks.
 //!
-//! Hashes are spread evenly, so in one large B-tree each changed entry would rewrite a page of its own. Such a map is therefore a
-//! series of tables of growing size, its levels. Changes go into the first. What exceeds a level's capacity moves on to the
-//! next one as a run of neighbouring keys, which share pages there; the next run begins where this one ended. These are the rolling
-//! merges of O'Neil et al., "The log-structured merge-tree" (1996), section 2.
+//! Hashes are spread evenly, so in one large B-tree each changed entry would rewrite a page of its
+//! own. Such a map is therefore a series of tables of growing size, called *levels*. Changes go
+//! into the first level. Entries beyond a level's capacity move to the next level as a *run* of
+//! neighbouring keys, which share pages there. Each run starts where the previous one ended. These
+//! are the rolling merges of O'Neil et al., "The log-structured merge-tree" (1996), section 2.
 //!
-//! A commit moves at most as many entries out of each level as it adds, so there is no compaction to wait for.
+//! A commit moves at most as many entries out of each level as it adds, so there is no compaction
+//! to wait for.
 //!
-//! A run rewrites every page in its range anyway, so it writes them full. Single inserts split pages and leave a third unused.
+//! A run rewrites every page in its range anyway, so it writes them full. Single inserts split
+//! pages and leave a third unused.
 
 mod run;
 mod view;
@@ -22,24 +25,29 @@ use self::run::RawEntry;
 pub(super) use self::{run::Run, view::LevelsView};
 use crate::schema::{LEVELS, Levels, META};
 
-/// Entries that each level but the last one holds at most. An empty level with a capacity of 0 is skipped.
+/// The maximum number of entries in each level but the last. An empty level with a capacity of 0 is
+/// skipped.
 type Capacities = [u64; LEVELS - 1];
 
-/// The first level of an index is about two checkpoints under full load. One that is 16 times as large as the one before takes some
-/// eight entries of a run into each of its pages.
+/// The first level of an index holds about two checkpoints under full load. Each further level is
+/// 16 times as large, so a run puts some eight entries into each page that it touches.
 const INDEX_CAPACITIES: Capacities = [1 << 15, 1 << 19, 1 << 23, 1 << 27];
-/// A transfer changes two accounts, and an account is larger than an entry of an index.
+/// These differ from the capacities of an index, because a transfer changes two accounts, and an
+/// account is larger than an index entry.
 const STATE_CAPACITIES: Capacities = [1 << 16, 1 << 19, 1 << 22, 1 << 25];
-/// Each level costs every read a lookup, so the state uses one only when the last level is this many times as large.
+/// Each level adds a lookup to every read, so the state uses a level only if the last level has at
+/// least this many times its capacity.
 const MIN_STATE_RATIO: u64 = 4;
 
-/// Entries of a run that are merged at once, with at most 1 MiB of the table.
-const MERGED_ENTRIES: usize = 512;
-/// Most bytes of a table that are rewritten for each new entry: half a page, so a sparser run leaves pages untouched.
-/// This also bounds the work for hashes that a sender has chosen.
-const MAX_REWRITTEN_BYTES: usize = 2_048;
+/// How many entries of a run are merged at once. Together they rewrite at most 1 MiB of the table.
+const MERGE_CHUNK_ENTRIES: usize = 512;
+/// The most bytes of a table that are rewritten for each new entry. This is half a page, because a
+/// sparser run would leave pages untouched if inserted singly. It also bounds the work for hashes
+/// that a sender has chosen.
+const MAX_REWRITTEN_BYTES_PER_ENTRY: usize = 2_048;
 
-/// Says whether an entry stands for a removal. It hides its key in later levels, and is dropped when it reaches the last one.
+/// Returns whether an entry marks a removal. Such a tombstone hides its key in later levels, and is
+/// dropped when it reaches the last level.
 type IsTombstone<'a> = &'a dyn Fn(RawEntry<'_>) -> bool;
 
 /// Creates the levels that do not exist.
@@ -73,7 +81,8 @@ impl<'a> LevelWriter<'a> {
         }
     }
 
-    /// Writes the state straight to its last level: for a bulk load, whose keys are neighbours already.
+    /// Writes the state straight to its last level: for a bulk load, whose keys are neighbours
+    /// already.
     pub(super) fn bulk(self) -> Self {
         Self {
             state_capacities: Capacities::default(),
@@ -98,20 +107,21 @@ impl<'a> LevelWriter<'a> {
         run: Run,
         is_tombstone: IsTombstone<'_>,
     ) -> Result<(), redb::Error> {
-        let entries = self.write.open_table(levels[LEVELS - 1])?.len()?;
-        let if_it_pays = |capacity| {
-            if entries >= MIN_STATE_RATIO * capacity {
+        let last_level_entries = self.write.open_table(levels[LEVELS - 1])?.len()?;
+        let capacity_if_worthwhile = |capacity| {
+            if last_level_entries >= MIN_STATE_RATIO * capacity {
                 capacity
             } else {
                 0
             }
         };
-        let capacities = self.state_capacities.map(if_it_pays);
+        let capacities = self.state_capacities.map(capacity_if_worthwhile);
         self.has_state_levels |= self.add(levels, capacities, run, is_tombstone)?;
         Ok(())
     }
 
-    /// Returns whether the map then has entries outside its last level.
+    /// Merges `run` into the first level in use, and moves each level's excess to the next. Returns
+    /// whether the map then has entries outside its last level.
     fn add<K: Key, V: Value>(
         &mut self,
         levels: &Levels<K, V>,
@@ -119,24 +129,31 @@ impl<'a> LevelWriter<'a> {
         mut run: Run,
         is_tombstone: IsTombstone<'_>,
     ) -> Result<bool, redb::Error> {
-        let ([upper @ .., last], write) = (levels, self.write);
-        let (mut meta, mut has_upper) = (write.open_table(META)?, false);
+        let [upper @ .., last] = levels;
+        let write = self.write;
+        let mut meta = write.open_table(META)?;
+        let mut has_upper_entries = false;
+
         for (level, capacity) in upper.iter().zip(capacities) {
             let mut table = write.open_table(*level)?;
             if capacity == 0 && table.is_empty()? {
                 continue;
             }
             self.merge_run(&mut table, &run, &|_| false)?;
+
+            // Take out the excess for the next level, but no more entries than were just added.
+            // `meta` records where the previous run ended.
             let excess = table.len()?.saturating_sub(capacity) as usize;
             let cursor = meta.get(level.name())?.map(|key| key.value().to_vec());
             run = take_run(&mut table, cursor.as_deref(), excess.min(run.len()))?;
             if let Some((key, _)) = run.entries().next_back() {
                 meta.insert(level.name(), key)?;
             }
-            has_upper |= !table.is_empty()?;
+            has_upper_entries |= !table.is_empty()?;
         }
+
         self.merge_run(&mut write.open_table(*last)?, &run, is_tombstone)?;
-        Ok(has_upper)
+        Ok(has_upper_entries)
     }
 
     fn merge_run<K: Key, V: Value>(
@@ -145,7 +162,7 @@ impl<'a> LevelWriter<'a> {
         run: &Run,
         is_dropped: IsTombstone<'_>,
     ) -> Result<(), redb::Error> {
-        for entries in sorted(run.entries()).chunks(MERGED_ENTRIES) {
+        for entries in sorted_unique(run.entries()).chunks(MERGE_CHUNK_ENTRIES) {
             merge(table, entries, is_dropped)?;
             (self.pause)();
         }
@@ -153,15 +170,16 @@ impl<'a> LevelWriter<'a> {
     }
 }
 
-/// Sorts entries by key. Of two with one key, the first stays.
-fn sorted<'a>(entries: impl Iterator<Item = RawEntry<'a>>) -> Vec<RawEntry<'a>> {
+/// Sorts entries by key. Of several entries with the same key, only the first is kept.
+fn sorted_unique<'a>(entries: impl Iterator<Item = RawEntry<'a>>) -> Vec<RawEntry<'a>> {
     let mut entries: Vec<_> = entries.collect();
     entries.sort_by_key(|(key, _)| *key);
     entries.dedup_by_key(|(key, _)| *key);
     entries
 }
 
-/// Applies entries with ascending keys. Where they are dense, their range of the table is rewritten in full pages.
+/// Applies entries with ascending keys. Where they are dense, their range of the table is rewritten
+/// in full pages.
 fn merge<K: Key, V: Value>(
     table: &mut Table<'_, K, V>,
     entries: &[RawEntry<'_>],
@@ -171,25 +189,33 @@ fn merge<K: Key, V: Value>(
         return Ok(());
     };
     let range = || K::from_bytes(first)..=K::from_bytes(last);
-    let (mut stored, most) = (Run::default(), MAX_REWRITTEN_BYTES * entries.len());
+
+    // Read what the table holds in the range, but stop once that is too much to rewrite.
+    let mut stored = Run::default();
+    let max_rewritten_bytes = MAX_REWRITTEN_BYTES_PER_ENTRY * entries.len();
     for entry in table.range(range())? {
         stored.push_stored(&entry?);
-        if stored.bytes() > most {
+        if stored.bytes() > max_rewritten_bytes {
             break;
         }
     }
-    if stored.bytes() > most {
+
+    let is_sparse = stored.bytes() > max_rewritten_bytes;
+    if is_sparse {
         for &(key, value) in entries {
-            match is_dropped((key, value)) {
-                true => table.remove(K::from_bytes(key))?,
-                false => table.insert(K::from_bytes(key), V::from_bytes(value))?,
-            };
+            if is_dropped((key, value)) {
+                table.remove(K::from_bytes(key))?;
+            } else {
+                table.insert(K::from_bytes(key), V::from_bytes(value))?;
+            }
         }
         return Ok(());
     }
+
+    // Rewrite the range. New entries come first in the chain, so they replace stored ones.
     table.retain_in(range(), |_, _| false)?;
     let mut gap = table.lower_bound_mut(Bound::Included(K::from_bytes(first)))?;
-    for (key, value) in sorted(entries.iter().copied().chain(stored.entries())) {
+    for (key, value) in sorted_unique(entries.iter().copied().chain(stored.entries())) {
         if !is_dropped((key, value)) {
             gap.insert_before(K::from_bytes(key), V::from_bytes(value))?;
         }
@@ -197,7 +223,8 @@ fn merge<K: Key, V: Value>(
     Ok(gap.close()?)
 }
 
-/// Removes `count` entries from `cursor` on, and returns them. After the highest key it continues with the lowest.
+/// Removes `count` entries, starting at the key `cursor`, and returns them. Wraps around from the
+/// highest key to the lowest.
 fn take_run<K: Key, V: Value>(
     table: &mut Table<'_, K, V>,
     cursor: Option<&[u8]>,

@@ -1,7 +1,7 @@
 //! The index of logs: which blocks hold logs of an address, or with a topic.
 //!
-//! An entry holds all blocks of one checkpoint with such logs, so that a busy contract has one entry for a thousand blocks,
-//! and a search of a million blocks reads a thousand entries.
+//! An entry holds all blocks of one checkpoint with such logs, so that a busy contract has one
+//! entry for a thousand blocks, and a search of a million blocks reads a thousand entries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,23 +15,24 @@ use redb::{ReadableTable, WriteTransaction};
 use super::{StoreError, base::Base};
 use crate::schema::LOGS;
 
-/// What logs are found by: an address, or a topic at its position. It is the beginning of a hash; two that share it only
-/// cost a search a look into a block without such logs.
+/// A search term for logs: an address, or a topic at its position. It is stored as the prefix of a
+/// hash. A collision only makes a search read a block without matching logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogTerm(u64);
 
 impl LogTerm {
-    /// Logs of a contract.
+    /// Returns the term for the logs of a contract.
     pub fn address(address: &Address) -> Self {
         Self::hashed(0, address.as_slice())
     }
 
-    /// Logs with a topic at a position, from 0 to 3.
+    /// Returns the term for logs with `topic` at `position`, which is from 0 to 3.
     pub fn topic(position: u8, topic: &B256) -> Self {
         Self::hashed(1 + position, topic.as_slice())
     }
 
-    /// Any logs at all: a search that names no address and no topic passes over the blocks without logs.
+    /// Returns the term that every log matches. It lets a search without an address or topic skip
+    /// the blocks that have no logs.
     pub fn any() -> Self {
         Self::hashed(5, &[])
     }
@@ -42,7 +43,7 @@ impl LogTerm {
         Self(u64::from_be_bytes(*start))
     }
 
-    /// Everything by which the logs of a block are found.
+    /// Returns every term that the logs in `receipts` match.
     pub fn of_receipts(receipts: &[Receipt]) -> BTreeSet<Self> {
         let mut terms = BTreeSet::new();
         for log in receipts.iter().flat_map(|receipt| &receipt.logs) {
@@ -62,8 +63,9 @@ impl LogTerm {
     }
 }
 
-/// Distances between ascending heights, LEB128.
-fn encode(heights: &[u64]) -> Vec<u8> {
+/// Encodes the distances between ascending heights as LEB128. The first height is not included,
+/// because it is part of the key.
+fn encode_heights(heights: &[u64]) -> Vec<u8> {
     let mut out = Vec::new();
     for pair in heights.windows(2) {
         let mut distance = pair[1] - pair[0];
@@ -76,17 +78,21 @@ fn encode(heights: &[u64]) -> Vec<u8> {
     out
 }
 
-/// Calls `f` with the first height and each that [`encode`] wrote.
-fn decode(first: u64, bytes: &[u8], f: &mut dyn FnMut(u64)) {
+/// Calls `f` with `first`, and then with each height that [`encode_heights`] wrote.
+fn decode_heights(first: u64, bytes: &[u8], f: &mut dyn FnMut(u64)) {
     f(first);
-    let (mut height, mut distance, mut shift) = (first, 0_u64, 0);
+
+    let mut height = first;
+    let mut distance = 0_u64;
+    let mut shift = 0;
     for byte in bytes {
         distance |= u64::from(byte & 0x7f) << shift;
         shift += 7;
         if byte & 0x80 == 0 {
             height += distance;
             f(height);
-            (distance, shift) = (0, 0);
+            distance = 0;
+            shift = 0;
         }
     }
 }
@@ -99,13 +105,14 @@ pub(super) fn add(
     let mut table = write.open_table(LOGS)?;
     for (term, heights) in logs {
         if let Some(first) = heights.first() {
-            table.insert(&term.key(*first), encode(heights).as_slice())?;
+            table.insert(&term.key(*first), encode_heights(heights).as_slice())?;
         }
     }
     Ok(())
 }
 
-/// Adds the logs of one block whose neighbours are indexed already. A search relies on entries that do not overlap.
+/// Adds the logs of one block whose neighbours are already indexed. Keeps the entries of a term
+/// from overlapping, which searches rely on.
 pub(super) fn add_late(
     write: &WriteTransaction,
     height: u64,
@@ -114,30 +121,35 @@ pub(super) fn add_late(
     let mut table = write.open_table(LOGS)?;
     for term in terms {
         let mut heights = BTreeSet::from([height]);
-        let (lo, hi) = (term.key(0), term.key(height));
+
+        // If the preceding entry spans `height`, add the block to that entry instead of a new one.
+        let lo = term.key(0);
+        let hi = term.key(height);
         if let Some(entry) = table.range::<&[u8; 16]>(&lo..=&hi)?.next_back() {
             let (key, distances) = entry?;
-            let mut before = Vec::new();
-            decode(first_of(key.value()), distances.value(), &mut |one| {
-                before.push(one);
+            let mut indexed_heights = Vec::new();
+            decode_heights(first_height(key.value()), distances.value(), &mut |found| {
+                indexed_heights.push(found);
             });
-            if before.last() >= Some(&height) {
-                heights.extend(before);
+            if indexed_heights.last() >= Some(&height) {
+                heights.extend(indexed_heights);
             }
         }
+
         let heights = Vec::from_iter(heights);
-        table.insert(&term.key(heights[0]), encode(&heights).as_slice())?;
+        table.insert(&term.key(heights[0]), encode_heights(&heights).as_slice())?;
     }
     Ok(())
 }
 
 /// Returns the first height of the entry with this key.
-fn first_of(key: &[u8; 16]) -> u64 {
+fn first_height(key: &[u8; 16]) -> u64 {
     u64::from_be_bytes(*key.last_chunk().expect("a key has 16 bytes"))
 }
 
 impl Base {
-    /// Calls `f` with the heights of a range whose blocks may hold such logs, ascending.
+    /// Calls `f`, in ascending order, with each of `heights` whose block may hold logs that match
+    /// `term`.
     ///
     /// # Errors
     /// When the store fails.
@@ -147,19 +159,25 @@ impl Base {
         heights: RangeInclusive<u64>,
         f: &mut dyn FnMut(u64),
     ) -> Result<(), StoreError> {
-        let (lo, hi) = (term.key(0), term.key(*heights.start()));
         // The entry that begins at or before the range may reach into it.
-        let before = self.logs.range::<&[u8; 16]>(&lo..=&hi);
-        let before = before.map_err(|e| self.failed(e))?.next_back();
-        let first = match before {
+        let lo = term.key(0);
+        let hi = term.key(*heights.start());
+        let preceding_entry = self
+            .logs
+            .range::<&[u8; 16]>(&lo..=&hi)
+            .map_err(|e| self.failed(e))?
+            .next_back();
+        let first = match preceding_entry {
             Some(entry) => *entry.map_err(|e| self.failed(e))?.0.value(),
             None => hi,
         };
         let last = term.key(*heights.end());
+
         let range = self.logs.range::<&[u8; 16]>(&first..=&last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, distances) = entry.map_err(|e| self.failed(e))?;
-            decode(first_of(key.value()), distances.value(), &mut |height| {
+            let entry_start = first_height(key.value());
+            decode_heights(entry_start, distances.value(), &mut |height| {
                 if heights.contains(&height) {
                     f(height);
                 }

@@ -1,7 +1,8 @@
-//! Reads every table in batches, so that damage is found before a block or a client needs the damaged place.
+//! Reads every table in batches, to find damage before a block or a client needs the damaged data.
 //!
-//! The file cannot simply be read from end to end: free blocks need not have their checksum. Each batch has a transaction of
-//! its own, since one that lasted for hours would keep the store from reusing any space.
+//! The file cannot simply be read from end to end, because its free blocks need not have a valid
+//! checksum. Each batch uses its own read transaction: a transaction that lasted for hours would
+//! keep the store from reusing any space.
 
 use std::ops::Bound;
 
@@ -17,14 +18,14 @@ use crate::schema::{
 #[derive(Clone, Debug, Default)]
 pub struct ScrubCursor {
     /// Index into [`tables`].
-    table: usize,
-    /// The last key that was read there, encoded.
-    after: Option<Vec<u8>>,
+    table_index: usize,
+    /// The encoding of the last key that was read in that table.
+    last_key: Option<Vec<u8>>,
 }
 
 impl StateStore {
-    /// Reads about `bytes` of keys and values. Returns where to continue, or `None` at the end of the store. Blocks that
-    /// are in the cache are not read from disk.
+    /// Reads about `bytes` of keys and values. Returns where to continue, or `None` at the end of
+    /// the store. Blocks that are in the cache are not read from disk.
     ///
     /// # Errors
     /// When the store is damaged or fails.
@@ -38,12 +39,17 @@ impl StateStore {
             .database
             .begin_read()
             .map_err(|e| self.file.failed(e))?;
-        let mut after = from.after;
-        for (table, definition) in tables().enumerate().skip(from.table) {
-            let scanned = definition.scan(&read, after.as_deref(), &mut bytes);
-            after = scanned.map_err(|e| self.file.failed(e))?;
-            if after.is_some() {
-                return Ok(Some(ScrubCursor { table, after }));
+
+        let mut last_key = from.last_key;
+        for (table_index, table) in tables().enumerate().skip(from.table_index) {
+            last_key = table
+                .scan(&read, last_key.as_deref(), &mut bytes)
+                .map_err(|e| self.file.failed(e))?;
+            if last_key.is_some() {
+                return Ok(Some(ScrubCursor {
+                    table_index,
+                    last_key,
+                }));
             }
         }
         Ok(None)
@@ -72,7 +78,8 @@ fn tables() -> impl Iterator<Item = &'static dyn Scan> {
 
 /// A table, whatever the types of its keys and values.
 trait Scan: TableHandle {
-    /// Reads the entries after a key and takes their size from `budget`. Returns the key at which that ran out, if it did.
+    /// Reads the entries that follow the key `after`, and subtracts their size in bytes from
+    /// `budget`. Returns the key at which the budget ran out, or `None` at the end of the table.
     fn scan(
         &self,
         read: &ReadTransaction,
@@ -89,18 +96,23 @@ impl<K: Key, V: Value> Scan for TableDefinition<'_, K, V> {
         budget: &mut usize,
     ) -> Result<Option<Vec<u8>>, redb::Error> {
         let table = match read.open_table(*self) {
-            // The index by address and the short one are optional.
+            // The index by address and the short transaction index are optional.
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
             opened => opened?,
         };
+
         let start = after.map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
         for entry in table.range((start, Bound::Unbounded))? {
             let (key, value) = entry?;
-            let (key, value) = (key.value(), value.value());
-            let (key, value) = (K::as_bytes(&key), V::as_bytes(&value));
-            *budget = budget.saturating_sub(key.as_ref().len() + value.as_ref().len());
+            let key = key.value();
+            let value = value.value();
+            let key_bytes = K::as_bytes(&key);
+            let value_bytes = V::as_bytes(&value);
+
+            let entry_size = key_bytes.as_ref().len() + value_bytes.as_ref().len();
+            *budget = budget.saturating_sub(entry_size);
             if *budget == 0 {
-                return Ok(Some(key.as_ref().to_vec()));
+                return Ok(Some(key_bytes.as_ref().to_vec()));
             }
         }
         Ok(None)

@@ -1,7 +1,8 @@
 //! The index of transactions by the first bytes of their hashes.
 //!
-//! The place is a part of the key, so transactions with the same prefix all keep their entries. The reader compares the hash with
-//! the transaction in the block.
+//! A transaction's position (block height and index) is part of the key, so transactions with the
+//! same prefix all keep their entries. The reader must compare the full hash with that of the
+//! transaction in the block.
 //!
 //! ```text
 //! prefix of the hash 7 | height 5 | index 2
@@ -13,30 +14,34 @@ use redb::{ReadTransaction, StorageError, TableError};
 use super::{TxPosition, levels::LevelsView};
 use crate::schema::SHORT_TRANSACTIONS;
 
-/// Among a billion transactions, one lookup in 72 million reads a block in vain. A sender can find two of its own with one
-/// prefix, but each further one for that prefix takes 2^56 signatures.
+/// With a billion transactions, one lookup in 72 million reads a block needlessly. A sender can
+/// find two transactions of its own that share a prefix, but each further one with that prefix
+/// takes 2^56 signatures.
 const PREFIX_BYTES: usize = 7;
 const HEIGHT_BYTES: usize = 5;
 const KEY_BYTES: usize = PREFIX_BYTES + HEIGHT_BYTES + size_of::<u16>();
 
-/// Returns the entry of a transaction; `None` if its place does not fit, so that it needs one with the whole hash.
+/// Returns the key of a transaction, or `None` if its position does not fit. Such a transaction
+/// needs an entry with the full hash.
 pub(super) fn key(hash: &B256, (height, index): TxPosition) -> Option<[u8; KEY_BYTES]> {
     let index = u16::try_from(index).ok()?;
-    let place = u128::from(height) << u16::BITS | u128::from(index);
-    let place = place.to_be_bytes();
-    let (beyond, place) = place.split_at(size_of::<u128>() - (KEY_BYTES - PREFIX_BYTES));
-    let mut key = padded(hash, 0);
-    key[PREFIX_BYTES..].copy_from_slice(place);
-    beyond.iter().all(|byte| *byte == 0).then_some(key)
+    let position = (u128::from(height) << u16::BITS | u128::from(index)).to_be_bytes();
+    let (overflow, position) = position.split_at(size_of::<u128>() - (KEY_BYTES - PREFIX_BYTES));
+    let height_fits = overflow.iter().all(|byte| *byte == 0);
+
+    let mut key = padded_prefix(hash, 0);
+    key[PREFIX_BYTES..].copy_from_slice(position);
+    height_fits.then_some(key)
 }
 
-fn padded(hash: &B256, padding: u8) -> [u8; KEY_BYTES] {
+/// Returns a key that starts with the prefix of `hash` and is filled up with `padding`.
+fn padded_prefix(hash: &B256, padding: u8) -> [u8; KEY_BYTES] {
     let mut key = [padding; KEY_BYTES];
     key[..PREFIX_BYTES].copy_from_slice(&hash[..PREFIX_BYTES]);
     key
 }
 
-fn place([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPosition {
+fn decode_position([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPosition {
     let index = u16::from_be_bytes([high, low]);
     (u64::from_be_bytes([0, 0, 0, a, b, c, d, e]), index.into())
 }
@@ -45,7 +50,7 @@ fn place([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPosition {
 pub(super) struct ShortIndex(LevelsView<&'static [u8; KEY_BYTES], ()>);
 
 impl ShortIndex {
-    /// Returns `None` for a store that has never had such entries.
+    /// Opens the index. Returns `None` if the store has never had a short index.
     pub(super) fn open(read: &ReadTransaction) -> Result<Option<Self>, redb::Error> {
         match read.open_table(SHORT_TRANSACTIONS[0]) {
             Err(TableError::TableDoesNotExist(_)) => return Ok(None),
@@ -54,9 +59,14 @@ impl ShortIndex {
         Ok(Some(Self(LevelsView::open(read, &SHORT_TRANSACTIONS)?)))
     }
 
-    /// Returns the places of all transactions whose hashes begin like this one, ascending.
+    /// Returns the positions of all transactions whose hash has the same prefix as `hash`, in
+    /// ascending order.
     pub(super) fn places(&self, hash: &B256) -> Result<Vec<TxPosition>, StorageError> {
-        let entries = self.0.range(&padded(hash, 0), &padded(hash, u8::MAX))?;
-        entries.map(|entry| Ok(place(*entry?.0.value()))).collect()
+        let entries = self
+            .0
+            .range(&padded_prefix(hash, 0), &padded_prefix(hash, u8::MAX))?;
+        entries
+            .map(|entry| Ok(decode_position(*entry?.0.value())))
+            .collect()
     }
 }

@@ -34,7 +34,7 @@ impl TableSize {
     }
 }
 
-/// Reads every table, and changes nothing.
+/// Returns the size of each table. Reads the whole store, and changes nothing.
 pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StoreError> {
     let opened =
         CheckedFile::open(path, Access::ReadOnly).map_err(|source| StoreError::Database {
@@ -53,6 +53,7 @@ fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
         .set_cache_size(CACHE_BYTES)
         .create_with_backend(file)?;
     let read = database.begin_read()?;
+
     let mut sizes = Vec::new();
     for handle in read.list_tables()? {
         let name = handle.name().to_owned();

@@ -105,7 +105,7 @@ fn blocks_with_logs_are_found_in_every_range() {
 }
 
 #[test]
-fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
+fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
     let dir = tempfile::tempdir().unwrap();
     let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
     let (old, new) = (B256::repeat_byte(1), B256::repeat_byte(2));

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Enough for several threads.
-const COUNT: usize = 5 * DECODED_PER_THREAD;
+const COUNT: usize = 5 * TRANSACTIONS_PER_THREAD;
 
 fn transfers() -> Vec<Tx> {
     let one = |number: usize| tx((number % 16) as u8, (number / 16) as u64, 10 * GWEI, GWEI);
@@ -36,7 +36,7 @@ fn the_transactions_of_a_block_are_decoded_once() {
 }
 
 #[test]
-fn the_first_transaction_at_fault_is_named() {
+fn the_error_names_the_first_invalid_transaction() {
     let txs = transfers();
     let mut bytes = encoded(&txs);
     for index in [COUNT - 2, COUNT / 2] {
@@ -54,7 +54,7 @@ fn the_first_transaction_at_fault_is_named() {
 }
 
 #[test]
-fn the_oldest_are_forgotten() {
+fn the_cache_evicts_its_oldest_transactions() {
     let pool = txpool(TxPoolLimits::default());
     let large = |nonce| Call {
         input: vec![7; 100_000],
@@ -67,8 +67,8 @@ fn the_oldest_are_forgotten() {
     let is_known = |tx: &Tx| pool.decoded.get(&tx.hash()).is_some();
     assert!(!is_known(&txs[0]) && is_known(&txs[29]));
     let newest = pool.decoded.newest.lock();
-    let bytes: usize = newest.by_hash.values().map(size_of).sum();
-    assert!(bytes <= DECODED_BYTES, "{bytes}");
+    let bytes: usize = newest.by_hash.values().map(estimated_memory).sum();
+    assert!(bytes <= MAX_CACHE_BYTES, "{bytes}");
     assert_eq!(newest.bytes, bytes);
-    assert_eq!(newest.order.len(), newest.by_hash.len());
+    assert_eq!(newest.insertion_order.len(), newest.by_hash.len());
 }

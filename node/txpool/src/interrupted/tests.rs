@@ -69,7 +69,7 @@ fn empty_blocks_between_heavy_ones_drop_nothing() {
 }
 
 #[test]
-fn what_is_set_aside_is_refused_and_can_be_replaced() {
+fn a_set_aside_transaction_is_refused_and_can_be_replaced() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let pool = pool_with(&own);
     let victim = own[1].hash();
@@ -103,7 +103,7 @@ fn what_is_set_aside_is_refused_and_can_be_replaced() {
 }
 
 #[test]
-fn what_is_set_aside_is_forgotten_with_its_nonce() {
+fn a_set_aside_transaction_is_forgotten_once_its_nonce_is_used() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let by_block = pool_with(&own);
     by_block.set_aside(&own[1].hash());
@@ -125,7 +125,7 @@ fn what_is_set_aside_is_forgotten_with_its_nonce() {
 }
 
 #[test]
-fn a_heavy_one_that_was_pushed_out_is_heavy_when_it_comes_back() {
+fn an_evicted_heavy_transaction_is_still_heavy_when_it_returns() {
     let pool = txpool(TxPoolLimits {
         max_count: 1,
         ..TxPoolLimits::default()
@@ -143,28 +143,31 @@ fn a_heavy_one_that_was_pushed_out_is_heavy_when_it_comes_back() {
 #[test]
 fn the_oldest_interruption_is_forgotten_first() {
     let mut set = InterruptedSet::default();
-    let noted = |i: usize| Interrupted {
+    let interruption = |i: usize| Interrupted {
         hash: B256::left_padding_from(&i.to_be_bytes()),
         sender: signer((i % 3) as u8).address(),
         nonce: (i % 7) as u64,
         standing: Standing::SetAside,
     };
     for i in 0..INTERRUPTED_MAX {
-        set.insert(noted(i));
+        set.insert(interruption(i));
     }
     // Noted again, it is the newest.
-    set.insert(noted(0));
+    set.insert(interruption(0));
     assert_eq!(set.len(), INTERRUPTED_MAX);
-    set.insert(noted(INTERRUPTED_MAX));
+    set.insert(interruption(INTERRUPTED_MAX));
     assert_eq!(set.len(), INTERRUPTED_MAX);
-    assert!(set.is_set_aside(&noted(0).hash));
-    assert!(!set.is_set_aside(&noted(1).hash));
-    assert_eq!(set.iter().next(), Some(noted(2)));
-    set.nonces_used(signer(0).address(), 7);
-    assert!(set.iter().all(|noted| noted.sender != signer(0).address()));
-    set.nonces_used(Address::ZERO, u64::MAX);
+    assert!(set.is_set_aside(&interruption(0).hash));
+    assert!(!set.is_set_aside(&interruption(1).hash));
+    assert_eq!(set.iter().next(), Some(interruption(2)));
+    set.forget_nonces_below(signer(0).address(), 7);
+    assert!(
+        set.iter()
+            .all(|interruption| interruption.sender != signer(0).address())
+    );
+    set.forget_nonces_below(Address::ZERO, u64::MAX);
     for sender in 1..3 {
-        set.nonces_used(signer(sender).address(), u64::MAX);
+        set.forget_nonces_below(signer(sender).address(), u64::MAX);
     }
     assert_eq!(set.len(), 0);
 }

@@ -7,10 +7,11 @@
 //! kind 2: hash 32 | sender 20 | nonce 8 | standing 1 | milliseconds 8   (an interrupted transaction)
 //! ```
 //!
-//! Numbers are little-endian. The checksum of a record covers salt, length, kind and body; that of the
-//! header covers magic and salt. The salt is random, the marker is a part of it: bytes that an
-//! attacker puts into a transaction do not read as a record when the reader looks for the next one
-//! behind damage. The salt is there twice, so that one damaged place loses one record at most.
+//! Numbers are little-endian. A record's checksum covers salt, length, kind and body; the header's
+//! covers magic and salt. After damage, the reader searches for the next record's marker. The
+//! marker is part of the random salt, so an attacker cannot put bytes into a transaction that read
+//! as a record. The header holds the salt twice, so that damage in one place loses at most one
+//! record.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ const MAGIC: [u8; 8] = *b"AXPOOL1\n";
 const SALT_BYTES: usize = 8;
 const HEADER_BYTES: usize = MAGIC.len() + 2 * (SALT_BYTES + 4);
 const RECORD_HEADER_BYTES: usize = 12;
-// The pool's count of a transaction, overhead and twice its bytes, bounds twice its record.
+// The pool counts the overhead plus twice the encoded size for a transaction. That must be at least
+// twice the size of its record, or the bound on the journal's size would not hold.
 const _: () = assert!(TX_OVERHEAD_BYTES >= 2 * (RECORD_HEADER_BYTES + 1));
 /// A longer record is damage: the largest transaction has 480 KiB.
 const RECORD_MAX_BYTES: usize = 1 << 20;
@@ -51,7 +53,7 @@ pub(super) enum Entry {
 }
 
 impl Entry {
-    /// Bytes of its record.
+    /// Returns the size of the entry's record.
     pub(super) fn record_bytes(&self) -> usize {
         let body = match self {
             Self::Transaction(raw) => raw.len(),
@@ -61,7 +63,7 @@ impl Entry {
     }
 }
 
-/// Random number of one file.
+/// A random value that is chosen for each file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Salt(pub(super) [u8; SALT_BYTES]);
 
@@ -77,7 +79,7 @@ impl Salt {
     }
 }
 
-/// The first bytes of a file.
+/// Returns the header of a file.
 pub(super) fn header(salt: Salt) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     let copy = salt_with_checksum(salt);
@@ -95,7 +97,7 @@ fn salt_with_checksum(salt: Salt) -> [u8; SALT_BYTES + 4] {
     copy
 }
 
-/// The salt of a file, from whichever copy is whole.
+/// Returns the salt of a file, from the first copy that is intact.
 fn read_salt(bytes: &[u8]) -> Option<Salt> {
     let copies = bytes.get(MAGIC.len()..)?.chunks(SALT_BYTES + 4).take(2);
     copies
@@ -108,18 +110,20 @@ fn read_salt(bytes: &[u8]) -> Option<Salt> {
 pub(super) fn encode(salt: Salt, entry: &Entry, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&salt.marker());
+    // Leave space for the checksum and the length, which are filled in below.
     out.extend_from_slice(&[0; 8]);
+
     match entry {
         Entry::Transaction(raw) => {
             out.push(KIND_TRANSACTION);
             out.extend_from_slice(raw);
         }
-        Entry::Interrupted(noted) => {
+        Entry::Interrupted(interruption) => {
             out.push(KIND_INTERRUPTED);
-            out.extend_from_slice(noted.hash.as_slice());
-            out.extend_from_slice(noted.sender.as_slice());
-            out.extend_from_slice(&noted.nonce.to_le_bytes());
-            let (standing, limit) = match noted.standing {
+            out.extend_from_slice(interruption.hash.as_slice());
+            out.extend_from_slice(interruption.sender.as_slice());
+            out.extend_from_slice(&interruption.nonce.to_le_bytes());
+            let (standing, limit) = match interruption.standing {
                 Standing::Heavy => (STANDING_HEAVY, Duration::ZERO),
                 Standing::SetAside => (STANDING_EXECUTION_TIME, MAX_TRANSACTION_TIME),
             };
@@ -128,24 +132,25 @@ pub(super) fn encode(salt: Salt, entry: &Entry, out: &mut Vec<u8>) {
             out.extend_from_slice(&limit.to_le_bytes());
         }
     }
-    let payload = start + RECORD_HEADER_BYTES;
-    let length = ((out.len() - payload) as u32).to_le_bytes();
-    let crc = salt.checksum(length, &out[payload..]).to_le_bytes();
+
+    let payload_start = start + RECORD_HEADER_BYTES;
+    let length = ((out.len() - payload_start) as u32).to_le_bytes();
+    let crc = salt.checksum(length, &out[payload_start..]).to_le_bytes();
     out[start + 4..start + 8].copy_from_slice(&crc);
-    out[start + 8..payload].copy_from_slice(&length);
+    out[start + 8..payload_start].copy_from_slice(&length);
 }
 
 /// The decoded contents of a file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Parsed {
-    /// Whole records, in order.
+    /// The intact records, in order.
     pub(super) entries: Vec<Entry>,
-    /// Stretches of damage between whole records, and records of an unknown kind.
+    /// The number of damaged regions between intact records, and of records of an unknown kind.
     pub(super) damaged: usize,
-    /// Bytes behind the last whole record: a write that the end of the process cut off.
+    /// The bytes after the last intact record, left by a write during which the process ended.
     pub(super) torn_bytes: usize,
     /// Whether the file is not a journal, or has no readable header.
-    pub(super) unreadable: bool,
+    pub(super) is_unreadable: bool,
 }
 
 /// Reads all intact records.
@@ -155,54 +160,61 @@ pub(super) fn parse(bytes: &Bytes) -> Parsed {
         return parsed;
     }
     let Some(salt) = read_salt(bytes) else {
-        parsed.unreadable = true;
+        parsed.is_unreadable = true;
         return parsed;
     };
-    let mut at = HEADER_BYTES;
-    while at < bytes.len() {
-        if let Some(end) = record_end(bytes, at, salt) {
-            match read_payload(bytes, at + RECORD_HEADER_BYTES, end) {
+
+    let mut offset = HEADER_BYTES;
+    while offset < bytes.len() {
+        if let Some(end) = record_end(bytes, offset, salt) {
+            match read_payload(bytes, offset + RECORD_HEADER_BYTES, end) {
                 Some(entry) => parsed.entries.push(entry),
                 None => parsed.damaged += 1,
             }
-            at = end;
-        } else if let Some(next) = find_record(bytes, at + 1, salt) {
+            offset = end;
+        } else if let Some(next) = find_record(bytes, offset + 1, salt) {
+            // An intact record follows, so this is damage and not a torn last write.
             parsed.damaged += 1;
-            at = next;
+            offset = next;
         } else {
-            parsed.torn_bytes = bytes.len() - at;
+            parsed.torn_bytes = bytes.len() - offset;
             break;
         }
     }
     parsed
 }
 
-/// Returns the end of the record at `at`, if it is intact.
-fn record_end(bytes: &[u8], at: usize, salt: Salt) -> Option<usize> {
-    let header = bytes.get(at..)?.first_chunk::<RECORD_HEADER_BYTES>()?;
+/// Returns the end of the record at `offset`, if the record is intact.
+fn record_end(bytes: &[u8], offset: usize, salt: Salt) -> Option<usize> {
+    let header = bytes.get(offset..)?.first_chunk::<RECORD_HEADER_BYTES>()?;
     let [m0, m1, m2, m3, c0, c1, c2, c3, l0, l1, l2, l3] = *header;
     if [m0, m1, m2, m3] != salt.marker() {
         return None;
     }
+
     let length = [l0, l1, l2, l3];
-    let bytes_long = u32::from_le_bytes(length) as usize;
-    if bytes_long == 0 || bytes_long > RECORD_MAX_BYTES {
+    let payload_bytes = u32::from_le_bytes(length) as usize;
+    if payload_bytes == 0 || payload_bytes > RECORD_MAX_BYTES {
         return None;
     }
-    let start = at + RECORD_HEADER_BYTES;
-    let payload = bytes.get(start..start + bytes_long)?;
-    (salt.checksum(length, payload) == u32::from_le_bytes([c0, c1, c2, c3]))
-        .then_some(start + bytes_long)
+
+    let start = offset + RECORD_HEADER_BYTES;
+    let end = start + payload_bytes;
+    let payload = bytes.get(start..end)?;
+    let is_intact = salt.checksum(length, payload) == u32::from_le_bytes([c0, c1, c2, c3]);
+    is_intact.then_some(end)
 }
 
+/// Returns the offset of the first intact record at or after `from`.
 fn find_record(bytes: &[u8], from: usize, salt: Salt) -> Option<usize> {
     let marker = salt.marker();
-    let rest = bytes.get(from..)?;
-    let places = rest.windows(marker.len()).enumerate();
-    places
+    bytes
+        .get(from..)?
+        .windows(marker.len())
+        .enumerate()
         .filter(|(_, window)| *window == marker)
-        .map(|(offset, _)| from + offset)
-        .find(|at| record_end(bytes, *at, salt).is_some())
+        .map(|(distance, _)| from + distance)
+        .find(|offset| record_end(bytes, *offset, salt).is_some())
 }
 
 fn read_payload(bytes: &Bytes, start: usize, end: usize) -> Option<Entry> {
@@ -221,13 +233,15 @@ pub(super) fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
     let (nonce, rest) = rest.split_first_chunk::<8>()?;
     let (standing, limit) = rest.split_first()?;
     let limit = Duration::from_millis(u64::from_le_bytes(limit.try_into().ok()?));
+
     Some(Interrupted {
         hash: B256::from(*hash),
         sender: Address::from(*sender),
         nonce: u64::from_le_bytes(*nonce),
         standing: match *standing {
             STANDING_EXECUTION_TIME if limit >= MAX_TRANSACTION_TIME => Standing::SetAside,
-            // Releases up to 0.4 set transactions aside for less, so these get another attempt.
+            // Releases up to 0.4 set transactions aside at lower limits, so give those transactions
+            // another attempt.
             STANDING_HEAVY | STANDING_EXECUTION_TIME | STANDING_BLOCK_NOT_DECIDED => {
                 Standing::Heavy
             }

@@ -1,4 +1,5 @@
-//! The decoder of the journal, for the list of all decoders in `tests/decoders`; nothing else uses it.
+//! The decoder of the journal, for the list of all decoders in `tests/decoders`; nothing else uses
+//! it.
 
 use alloy_primitives::Bytes;
 
@@ -7,13 +8,14 @@ use super::format::{Entry, Salt, encode, header, parse};
 /// The salt of journals that are written here.
 const SALT: Salt = Salt(*b"fuzzing!");
 
-/// Reads a journal, and writes what could be read as a new one; `None` where it is no journal.
+/// Parses a journal, and encodes its readable entries as a new one. Returns `None` if the bytes are
+/// not a journal.
 pub fn journal(bytes: &[u8]) -> Option<Vec<u8>> {
     let parsed = parse(&Bytes::copy_from_slice(bytes));
-    (!parsed.unreadable).then(|| write(&parsed.entries))
+    (!parsed.is_unreadable).then(|| write(&parsed.entries))
 }
 
-/// A journal with these transactions, a sample.
+/// Returns a sample journal that holds these transactions.
 pub fn encode_journal(transactions: &[Bytes]) -> Vec<u8> {
     let entries: Vec<Entry> = transactions
         .iter()

@@ -3,12 +3,13 @@
 //! A transaction whose hash was returned to a client is *accepted*. It is in this node's memory
 //! until a block includes it, and without this journal it would be lost when the process ends.
 //!
-//! Everything that enters the pool is appended here, by gossip too: transactions of clients at once, those of
-//! peers together with the next one of a client, or after [`WRITE_DELAY`], since the client's node has them in its
-//! own journal already. It is handed to the system with `write` and never synced: it outlives the end of processes
-//! in any order, `kill -9` included, and not the power loss of all machines at once (a receipt does: blocks are
-//! synced). At start, intact records are read, damaged ones are counted, and the node adds the transactions to the pool again
-//! ([`Recovered`]).
+//! Every transaction that enters the pool is appended to the journal. A client's transaction is
+//! written at once. A peer's is written with the next one of a client, or after [`WRITE_DELAY`],
+//! because the node that accepted it has it in its own journal. Records are passed to the operating
+//! system with `write` and never synced. They survive processes ending in any order, even by `kill
+//! -9`, but not a power loss of all machines at once. (A receipt does, because blocks are synced.)
+//! At startup, intact records are read, damaged ones are counted, and the node adds the
+//! transactions to the pool again ([`Recovered`]).
 //!
 //! ```text
 //! pool ──push (never waits)──▶ pending ──▶ writer thread ──write──▶ file
@@ -17,15 +18,17 @@
 //! client's thread ──flush──▶ appends what is pending, or waits for the thread that is writing
 //! ```
 //!
-//! **Bounds.** The file is rewritten when it exceeds twice what lives in it by [`FLOOR_BYTES`], and what
-//! lives in it is bounded by the pool: see [`file_bytes_max`]. Pending bytes are bounded by
-//! [`PENDING_BYTES_MAX`]; beyond that, no caller blocks: the bytes are dropped, and the file is
-//! rewritten from the pool, which holds them.
+//! **Bounds.** A record is *live* while the pool still needs it. The file is rewritten when it
+//! exceeds twice its live bytes by [`FLOOR_BYTES`], and the pool's limits bound the live bytes: see
+//! [`file_bytes_max`]. Pending bytes are bounded by [`PENDING_BYTES_MAX`]. Beyond that, no caller
+//! blocks: the pending entries are dropped, and the file is rewritten from the pool, which still
+//! holds them.
 //!
-//! **Failures.** After a write that failed, the file's end is not known: it is rewritten as a whole, at
-//! once and then every [`RETRY_INTERVAL`]. Until a rewrite succeeds, no transaction is accepted from
-//! clients ([`TxPoolError::Journal`](super::TxPoolError)); transactions from peers are still pooled,
-//! since the client's node has them in its own journal. The node never ends because of its journal.
+//! **Failures.** After a write that failed, the file's end is not known: it is rewritten as a
+//! whole, at once and then every [`RETRY_INTERVAL`]. Until a rewrite succeeds, no transaction is
+//! accepted from clients ([`TxPoolError::Journal`](super::TxPoolError)); transactions from peers
+//! are still pooled, since the client's node has them in its own journal. The node never ends
+//! because of its journal.
 
 mod format;
 #[doc(hidden)]
@@ -53,21 +56,21 @@ use super::{
     interrupted::{INTERRUPTED_MAX, Interrupted},
     limits::TxPoolLimits,
     pool::Pool,
-    queue::size_of,
+    queue::estimated_memory,
 };
 
-/// Pushed bytes that may wait for the writer: a second of 10,000 transfers a second and more. Beyond
-/// that they are dropped and the file is rewritten from the pool.
+/// How many bytes may wait for the writer: more than a second's worth at 10,000 transfers a second.
+/// Beyond that, the pending entries are dropped and the file is rewritten from the pool.
 pub const PENDING_BYTES_MAX: usize = 4 << 20;
-/// How much more than twice its live bytes the file may hold: at 500 transfers a second of 120 bytes a
-/// small file is rewritten about every 15 s.
+/// How much more than twice its live bytes the file may hold: at 500 transfers a second of 120
+/// bytes a small file is rewritten about every 15 s.
 pub const FLOOR_BYTES: usize = 1 << 20;
-/// Longest time for which a client waits until another thread has written its transaction. A `write` takes
-/// microseconds unless the disk hangs, and then the client should try another node. The one whose own thread writes has
-/// the deadline of its call.
+/// How long a client waits for another thread to write its transaction. A `write` takes
+/// microseconds unless the disk hangs, and then the client should try another node. A client whose
+/// own thread does the write is limited by the deadline of its call instead.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest time for which a transaction waits to be written when no client waits for that: a busy node would otherwise
-/// wake the writer for each of them, which costs more than the write.
+/// How long a transaction may stay unwritten if no client waits for it. Without the delay, a busy
+/// node would wake the writer for each transaction, which costs more than the write.
 pub const WRITE_DELAY: Duration = Duration::from_millis(100);
 /// Pause before another attempt to rewrite a file that could not be written.
 pub const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -96,11 +99,12 @@ impl Default for JournalOptions {
     }
 }
 
-/// Largest file of a pool with these limits. A pooled transaction counts for more than twice its record
-/// ([`size_of`]), so the pool's bytes are a bound for twice the live records; as many may wait to be
-/// admitted.
+/// Returns the largest size of the journal of a pool with these limits. The memory that the pool
+/// counts for a transaction ([`estimated_memory`]) is more than twice the size of its record, so
+/// the pool's memory limit bounds twice the live records. As many recovered transactions again may
+/// wait to be admitted.
 pub const fn file_bytes_max(limits: &TxPoolLimits, options: &JournalOptions) -> usize {
-    2 * limits.grown_bytes()
+    2 * limits.max_grown_bytes()
         + 2 * format::INTERRUPTED_RECORD_BYTES * INTERRUPTED_MAX
         + options.floor_bytes
         + options.pending_bytes_max
@@ -110,7 +114,7 @@ pub const fn file_bytes_max(limits: &TxPoolLimits, options: &JournalOptions) -> 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JournalFailure {
     /// A file operation failed.
-    #[error("cannot {action}: {}", cause(*kind, *os))]
+    #[error("cannot {action}: {}", io_error(*kind, *os))]
     File {
         /// The attempted operation.
         action: &'static str,
@@ -134,7 +138,7 @@ impl JournalFailure {
     }
 }
 
-fn cause(kind: io::ErrorKind, os: Option<i32>) -> io::Error {
+fn io_error(kind: io::ErrorKind, os: Option<i32>) -> io::Error {
     os.map_or_else(|| kind.into(), io::Error::from_raw_os_error)
 }
 
@@ -145,15 +149,16 @@ pub struct Recovered {
     pub transactions: Vec<Tx>,
     /// Its interrupted transactions.
     pub interrupted: Vec<Interrupted>,
-    /// Stretches of damage that were passed over, and records that are no transaction of this chain.
+    /// The number of damaged regions that were skipped, and of records that are not valid
+    /// transactions of this chain.
     pub damaged: usize,
-    /// Bytes at the end that were cut off within a record.
+    /// The length of an incomplete record at the end of the file.
     pub torn_bytes: usize,
-    /// Transactions beyond what the pool may hold: the oldest, dropped.
+    /// The number of oldest transactions that were dropped because the pool cannot hold them.
     pub surplus: usize,
 }
 
-/// The journal of a pool. Clones are handles of the same one; its thread ends with the last.
+/// A handle to a pool's journal. The journal's thread ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Journal {
     handle: Arc<Handle>,
@@ -161,24 +166,24 @@ pub(super) struct Journal {
 
 #[derive(Debug)]
 struct Handle {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     writer: Arc<Mutex<Writer>>,
     flush_timeout: Duration,
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.state.lock().closing = true;
+        self.shared.state.lock().is_closing = true;
         self.shared.wake_writer.notify_all();
     }
 }
 
 /// State shared between the writer and the pool.
 #[derive(Debug)]
-struct Shared {
+struct SharedState {
     state: Mutex<JournalState>,
     wake_writer: Condvar,
-    written: Condvar,
+    write_finished: Condvar,
     pending_bytes_max: usize,
 }
 
@@ -186,26 +191,28 @@ struct Shared {
 struct JournalState {
     pending: Vec<Entry>,
     pending_bytes: usize,
-    /// When the journal's thread looks for pending entries, at the latest; `None` while it sleeps until it is woken.
-    write_at: Option<Instant>,
-    /// Entries pushed so far, and rewrites asked for: [`Journal::flush`] waits for both.
-    pushed: u64,
-    /// Number of those that are in the file, in order.
-    written: u64,
+    /// When the journal's thread looks for pending entries, at the latest; `None` while it sleeps
+    /// until it is woken.
+    write_deadline: Option<Instant>,
+    /// The number of entries pushed and rewrites requested so far. [`Journal::flush`] waits for
+    /// both.
+    pushed_count: u64,
+    /// How many of the pushes counted in `pushed_count` have reached the file, in order.
+    written_count: u64,
     /// Whether the file must be rewritten: it lacks a transaction of the pool, or holds too many
     /// that the pool does not.
-    rewrite: bool,
+    needs_rewrite: bool,
     failure: Option<JournalFailure>,
     /// When the next attempt after a failure is due.
     retry_at: Option<Instant>,
     /// Recovered transactions that are not in the pool yet: a rewrite keeps them.
-    waiting: Vec<Tx>,
-    closing: bool,
+    awaiting_admission: Vec<Tx>,
+    is_closing: bool,
 }
 
-impl Shared {
-    /// Blocks the journal's thread until something is due; returns `false` when the last handle is dropped and nothing
-    /// is left.
+impl SharedState {
+    /// Blocks the journal's thread until a write is due. Returns `false` once the last handle is
+    /// dropped and nothing is left to write.
     fn wait_for_work(&self) -> bool {
         let mut state = self.state.lock();
         loop {
@@ -215,9 +222,9 @@ impl Shared {
                 Some(at) => {
                     self.wake_writer.wait_until(&mut state, at);
                 }
-                None if state.closing => return false,
+                None if state.is_closing => return false,
                 None => {
-                    state.write_at = None;
+                    state.write_deadline = None;
                     self.wake_writer.wait(&mut state);
                 }
             }
@@ -230,30 +237,36 @@ impl JournalState {
     fn drop_pending(&mut self) {
         self.pending.clear();
         self.pending_bytes = 0;
-        self.write_at = None;
+        self.write_deadline = None;
     }
 
     /// Returns when the next write is due; `None` when there is nothing to write.
     fn due_at(&self, now: Instant) -> Option<Instant> {
-        let planned = match self.rewrite {
-            true => self.retry_at,
-            false if self.pending.is_empty() => return None,
-            false => self.write_at,
+        let planned = if self.needs_rewrite {
+            self.retry_at
+        } else if self.pending.is_empty() {
+            return None;
+        } else {
+            self.write_deadline
         };
-        Some(planned.filter(|_| !self.closing).unwrap_or(now))
+
+        // A journal that is closing writes at once.
+        Some(planned.filter(|_| !self.is_closing).unwrap_or(now))
     }
 
-    /// Takes the pending entries, with the number of entries that are in the file once they are written.
+    /// Takes the pending entries. Also returns the value that `written_count` has once they are
+    /// written.
     fn take_pending(&mut self) -> (Vec<Entry>, u64) {
         self.pending_bytes = 0;
-        (std::mem::take(&mut self.pending), self.pushed)
+        (std::mem::take(&mut self.pending), self.pushed_count)
     }
 
-    /// Has the pending entries written by `at`. Returns whether the journal's thread must be woken for that.
+    /// Schedules the write of the pending entries for `at` at the latest. Returns whether the
+    /// journal's thread must be woken to meet that deadline.
     fn write_by(&mut self, at: Instant) -> bool {
-        let is_sooner = self.write_at.is_none_or(|planned| at < planned);
+        let is_sooner = self.write_deadline.is_none_or(|planned| at < planned);
         if is_sooner {
-            self.write_at = Some(at);
+            self.write_deadline = Some(at);
         }
         is_sooner
     }
@@ -261,8 +274,8 @@ impl JournalState {
 
 impl Journal {
     /// Reads the existing journal, restores the pool's interrupted transactions, and starts the
-    /// writer, which begins with a new file. Never fails: a journal that cannot be read or written is
-    /// reported, and retried.
+    /// writer, which begins with a new file. Never fails: a journal that cannot be read or written
+    /// is reported, and retried.
     pub(super) fn open(
         path: &Path,
         options: JournalOptions,
@@ -274,26 +287,28 @@ impl Journal {
         let recovered = recover(path, chain, limits, file_bytes_max(limits, &options));
         {
             let mut pool = pool.lock();
-            for noted in &recovered.interrupted {
-                pool.restore_interrupted(*noted);
+            for interruption in &recovered.interrupted {
+                pool.restore_interrupted(*interruption);
             }
         }
         counters.journal_damaged.inc_by(recovered.damaged as u64);
-        let shared = Arc::new(Shared {
+
+        // Start with a rewrite. It counts as one push, so that a flush waits for it.
+        let shared = Arc::new(SharedState {
             state: Mutex::new(JournalState {
                 pending: Vec::new(),
                 pending_bytes: 0,
-                write_at: None,
-                pushed: 1,
-                written: 0,
-                rewrite: true,
+                write_deadline: None,
+                pushed_count: 1,
+                written_count: 0,
+                needs_rewrite: true,
                 failure: None,
                 retry_at: None,
-                waiting: recovered.transactions.clone(),
-                closing: false,
+                awaiting_admission: recovered.transactions.clone(),
+                is_closing: false,
             }),
             wake_writer: Condvar::new(),
-            written: Condvar::new(),
+            write_finished: Condvar::new(),
             pending_bytes_max: options.pending_bytes_max,
         });
         let writer = Arc::new(Mutex::new(Writer::new(
@@ -303,12 +318,14 @@ impl Journal {
             Arc::clone(pool),
             counters.clone(),
         )));
-        let (waiting, writing) = (Arc::clone(&shared), Arc::clone(&writer));
+
+        let thread_shared = Arc::clone(&shared);
+        let thread_writer = Arc::clone(&writer);
         let started = std::thread::Builder::new()
             .name("pool-journal".into())
             .spawn(move || {
-                while waiting.wait_for_work() {
-                    let mut writer = writing.lock();
+                while thread_shared.wait_for_work() {
+                    let mut writer = thread_writer.lock();
                     writer.write_due();
                 }
             });
@@ -316,6 +333,7 @@ impl Journal {
             tracing::error!(%error, "cannot start the journal thread; rejecting client transactions");
             shared.state.lock().failure = Some(JournalFailure::file("start its thread")(error));
         }
+
         let handle = Handle {
             shared,
             writer,
@@ -331,13 +349,14 @@ impl Journal {
     fn push(&self, entry: Entry, delay: Duration) {
         let shared = &self.handle.shared;
         let mut state = shared.state.lock();
-        state.pushed += 1;
+        state.pushed_count += 1;
         state.pending_bytes += entry.record_bytes();
         if state.pending_bytes > shared.pending_bytes_max {
-            // The pool holds them, and so will the file that is written from it.
-            state.rewrite = true;
+            // Too much is pending. Rewrite the file from the pool, which holds the same entries.
+            state.needs_rewrite = true;
         }
-        let must_wake = if state.rewrite {
+
+        let must_wake = if state.needs_rewrite {
             state.drop_pending();
             true
         } else {
@@ -350,14 +369,15 @@ impl Journal {
         }
     }
 
-    /// A transaction that has entered the pool. For that of a client, [`Journal::flush`] follows.
+    /// Queues a transaction that has entered the pool. For a client's transaction, the caller then
+    /// calls [`Journal::flush`].
     pub(super) fn push_transaction(&self, tx: &Tx) {
         self.push(Entry::Transaction(tx.raw().clone()), WRITE_DELAY);
     }
 
-    /// A transaction that was interrupted; the pool remembers it already.
-    pub(super) fn push_interrupted(&self, noted: Interrupted) {
-        self.push(Entry::Interrupted(noted), Duration::ZERO);
+    /// Queues an interruption, which the pool must have recorded already.
+    pub(super) fn push_interrupted(&self, interruption: Interrupted) {
+        self.push(Entry::Interrupted(interruption), Duration::ZERO);
     }
 
     /// Checks whether new entries can be expected to be written.
@@ -371,41 +391,55 @@ impl Journal {
         }
     }
 
-    /// Hands everything pushed so far to the system: on this thread, or by waiting for the one that is writing.
+    /// Passes all entries pushed so far to the operating system, either on this thread or by
+    /// waiting for the thread that is writing.
     ///
     /// # Errors
     /// When writing failed, or did not finish in time.
     pub(super) fn flush(&self) -> Result<(), JournalFailure> {
-        let (shared, timeout) = (&self.handle.shared, self.handle.flush_timeout);
-        let goal = shared.state.lock().pushed;
-        // To wake another thread, and to be woken by it, takes longer than the write.
+        let shared = &self.handle.shared;
+        let timeout = self.handle.flush_timeout;
+        let target_count = shared.state.lock().pushed_count;
+
+        // Write on this thread if possible: waking the journal's thread and being woken by it
+        // takes longer than the write itself.
         if let Some(mut writer) = self.handle.writer.try_lock() {
             writer.append_pending();
         }
+
+        // Have the journal's thread write any remaining entries at once.
         let mut state = shared.state.lock();
-        if state.written < goal && !state.pending.is_empty() && state.write_by(Instant::now()) {
+        let has_unwritten_entries = state.written_count < target_count && !state.pending.is_empty();
+        if has_unwritten_entries && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();
         }
-        let is_pending = |state: &mut JournalState| state.written < goal && state.failure.is_none();
+
+        let must_wait = |state: &mut JournalState| {
+            state.written_count < target_count && state.failure.is_none()
+        };
         shared
-            .written
-            .wait_while_for(&mut state, is_pending, timeout);
+            .write_finished
+            .wait_while_for(&mut state, must_wait, timeout);
+
+        if state.written_count >= target_count {
+            return Ok(());
+        }
         match &state.failure {
-            _ if state.written >= goal => Ok(()),
             Some(failure) => Err(failure.clone()),
             None => Err(JournalFailure::Slow(timeout)),
         }
     }
 
     /// Replaces the recovered transactions that the journal keeps in addition to those of the pool.
-    pub(super) fn set_waiting(&self, left: Vec<Tx>) {
+    pub(super) fn set_waiting(&self, remaining: Vec<Tx>) {
         let shared = &self.handle.shared;
         let mut state = shared.state.lock();
-        state.waiting = left;
-        if state.waiting.is_empty() {
-            // Refused transactions must not return.
-            state.pushed += 1;
-            state.rewrite = true;
+        state.awaiting_admission = remaining;
+        if state.awaiting_admission.is_empty() {
+            // Rewrite the file, so that recovered transactions which the pool refused do not return
+            // at the next start.
+            state.pushed_count += 1;
+            state.needs_rewrite = true;
             state.drop_pending();
         }
         drop(state);
@@ -420,40 +454,43 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
         Err(error) => {
             tracing::error!(path = %path.display(), %error, "cannot read the transaction journal; accepted transactions may be lost");
             format::Parsed {
-                unreadable: true,
+                is_unreadable: true,
                 ..format::Parsed::default()
             }
         }
     };
+
     let mut recovered = Recovered {
-        damaged: parsed.damaged + usize::from(parsed.unreadable),
+        damaged: parsed.damaged + usize::from(parsed.is_unreadable),
         torn_bytes: parsed.torn_bytes,
         ..Recovered::default()
     };
-    if parsed.unreadable {
-        let aside = beside(path, "unreadable");
+    if parsed.is_unreadable {
+        let aside = with_added_extension(path, "unreadable");
         if let Err(error) = std::fs::rename(path, &aside) {
             tracing::warn!(path = %path.display(), %error, "cannot preserve the unreadable journal; overwriting it");
         }
     }
-    let mut seen = HashSet::new();
-    // The newest first: if there are more than the pool can hold, those are kept.
-    let mut room = limits.grown_bytes();
+
+    // Go from newest to oldest, so that the newest transactions are kept if the pool cannot hold
+    // them all.
+    let mut seen_hashes = HashSet::new();
+    let mut free_bytes = limits.max_grown_bytes();
     for entry in parsed.entries.into_iter().rev() {
         match entry {
-            Entry::Interrupted(noted) => recovered.interrupted.push(noted),
+            Entry::Interrupted(interruption) => recovered.interrupted.push(interruption),
             Entry::Transaction(raw) => match Transaction::decode(&raw, chain) {
                 Err(error) => {
                     tracing::debug!(%error, "a record of the journal is no transaction of this chain");
                     recovered.damaged += 1;
                 }
-                Ok(tx) if !seen.insert(tx.hash()) => {}
+                Ok(tx) if !seen_hashes.insert(tx.hash()) => {}
                 Ok(tx) => {
                     let tx = Arc::new(tx);
-                    match room.checked_sub(size_of(&tx)) {
+                    match free_bytes.checked_sub(estimated_memory(&tx)) {
                         None => recovered.surplus += 1,
-                        Some(left) => {
-                            room = left;
+                        Some(remaining_bytes) => {
+                            free_bytes = remaining_bytes;
                             recovered.transactions.push(tx);
                         }
                     }
@@ -461,24 +498,28 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
             },
         }
     }
+
     recovered.transactions.reverse();
     recovered.interrupted.reverse();
     recovered
 }
 
-/// At most `bytes_max` of a file: this program writes no more.
+/// Reads at most `bytes_max` bytes of a file, since the journal never grows larger. A missing file
+/// reads as empty.
 fn read_file(path: &Path, bytes_max: usize) -> io::Result<Bytes> {
     use std::io::Read;
     let file = match std::fs::File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Bytes::new()),
         other => other?,
     };
+
     let mut bytes = Vec::new();
     file.take(bytes_max as u64).read_to_end(&mut bytes)?;
     Ok(bytes.into())
 }
 
-fn beside(path: &Path, extension: &str) -> PathBuf {
+/// Returns `path` with a further extension, such as `pool.journal.tmp`.
+fn with_added_extension(path: &Path, extension: &str) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".");
     name.push(extension);

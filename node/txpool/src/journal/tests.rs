@@ -55,7 +55,7 @@ fn parsed(bytes: &[u8]) -> Parsed {
 }
 
 #[test]
-fn what_was_written_is_read() {
+fn entries_round_trip() {
     let (bytes, entries) = small();
     let whole = parsed(&bytes);
     let expected = Parsed {
@@ -67,7 +67,7 @@ fn what_was_written_is_read() {
 }
 
 #[test]
-fn cut_at_every_byte() {
+fn a_truncated_journal_yields_a_prefix_of_its_entries() {
     let (bytes, entries) = small();
     for cut in 1..bytes.len() {
         let found = parsed(&bytes[..cut]);
@@ -78,14 +78,14 @@ fn cut_at_every_byte() {
 }
 
 #[test]
-fn every_bit_flipped() {
+fn a_flipped_bit_loses_at_most_one_record() {
     let (bytes, entries) = small();
     for at in 0..bytes.len() {
         for bit in 0..8 {
             let mut wrong = bytes.clone();
             wrong[at] ^= 1 << bit;
             let found = parsed(&wrong);
-            assert!(!found.unreadable, "byte {at}: both copies of the salt");
+            assert!(!found.is_unreadable, "byte {at}: both copies of the salt");
             assert!(found.entries.iter().all(|entry| entries.contains(entry)));
             let lost = entries.len() - found.entries.len();
             assert!(lost <= 1, "byte {at}: {lost} records lost");
@@ -96,7 +96,7 @@ fn every_bit_flipped() {
 }
 
 #[test]
-fn every_byte_left_out_or_put_in() {
+fn a_deleted_or_inserted_byte_yields_no_false_record() {
     let (bytes, entries) = small();
     for at in 0..bytes.len() {
         let mut without = bytes.clone();
@@ -107,7 +107,7 @@ fn every_byte_left_out_or_put_in() {
             let found = parsed(&wrong);
             assert!(found.entries.iter().all(|entry| entries.contains(entry)));
             assert!(
-                found.unreadable || found.entries.len() + 1 >= entries.len(),
+                found.is_unreadable || found.entries.len() + 1 >= entries.len(),
                 "byte {at}"
             );
         }
@@ -116,7 +116,7 @@ fn every_byte_left_out_or_put_in() {
 
 /// Bytes behind damage that an attacker shaped like a record do not read as one.
 #[test]
-fn a_record_within_a_transaction_is_none() {
+fn a_forged_record_inside_a_transaction_is_ignored() {
     let victim = cheap(1, 0);
     let made_up = Entry::Interrupted(Interrupted {
         hash: victim.hash(),
@@ -147,7 +147,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn nothing_but_what_was_written_is_read(
+    fn random_damage_yields_no_false_record(
         changes in proptest::collection::vec((0..4u8, any::<prop::sample::Index>(), any::<u8>(), 1..40usize), 1..12)
     ) {
         let (mut bytes, entries) = small();
@@ -226,7 +226,7 @@ fn hashes(txs: &[Tx]) -> Vec<B256> {
 }
 
 #[test]
-fn what_was_flushed_outlives_the_pool() {
+fn flushed_entries_survive_a_restart() {
     let kept = Kept::new();
     let (pool, recovered) = kept.open();
     assert!(recovered.transactions.is_empty() && recovered.damaged == 0);
@@ -284,7 +284,7 @@ fn transactions_of_peers_are_written_without_a_client() {
 }
 
 #[test]
-fn a_torn_tail_and_damage_cost_what_they_hit() {
+fn a_torn_tail_and_damage_lose_only_the_affected_records() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
     let taken: Vec<Tx> = (0..5).map(|from| cheap(from, 0)).collect();
@@ -311,7 +311,7 @@ fn a_torn_tail_and_damage_cost_what_they_hit() {
 }
 
 #[test]
-fn what_is_no_journal_is_put_aside() {
+fn an_unreadable_journal_is_moved_aside() {
     let kept = Kept::new();
     for nonsense in [
         "no journal at all, but long enough to have a header".as_bytes(),
@@ -324,7 +324,7 @@ fn what_is_no_journal_is_put_aside() {
         assert!(recovered.transactions.is_empty() && recovered.damaged == 1);
         add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
         pool.flush().unwrap();
-        let aside = std::fs::read(beside(&kept.path(), "unreadable")).unwrap();
+        let aside = std::fs::read(with_added_extension(&kept.path(), "unreadable")).unwrap();
         assert_eq!(aside, nonsense);
         assert_eq!(kept.file().entries.len(), 1);
     }
@@ -373,9 +373,9 @@ fn the_file_stays_within_its_bound() {
     }
     assert_eq!(pool.len(), 10);
     // 360 records of more than 120 bytes are far above that.
-    let most = pool.stats().bytes + 2 * size_of(&waiting[0]) + kept.options.floor_bytes;
+    let most = pool.stats().bytes + 2 * estimated_memory(&waiting[0]) + kept.options.floor_bytes;
     assert!(
-        most < 20_000 && largest < (most + 2 * size_of(&waiting[0])) as u64,
+        most < 20_000 && largest < (most + 2 * estimated_memory(&waiting[0])) as u64,
         "{largest} {most}"
     );
     let file = kept.file();
@@ -397,7 +397,7 @@ fn pool_of(txpool: &TxPool) -> Arc<Mutex<Pool>> {
 }
 
 #[test]
-fn more_than_the_pool_can_hold_keeps_the_newest() {
+fn recovery_keeps_the_newest_transactions_that_fit_the_pool() {
     let mut kept = Kept::new();
     let (pool, _) = kept.open();
     let taken: Vec<Tx> = (0..10).map(|from| cheap(from, 0)).collect();
@@ -406,7 +406,7 @@ fn more_than_the_pool_can_hold_keeps_the_newest() {
     }
     pool.flush().unwrap();
     drop(pool);
-    kept.limits.max_bytes = 3 * size_of(&taken[0]) + 5;
+    kept.limits.max_bytes = 3 * estimated_memory(&taken[0]) + 5;
     let (_, recovered) = kept.open();
     assert_eq!(hashes(&recovered.transactions), hashes(&taken[7..]));
     assert_eq!(recovered.surplus, 7);
@@ -476,7 +476,7 @@ fn a_file_that_a_client_cannot_append_to_is_written_again() {
 }
 
 #[test]
-fn a_file_that_goes_on_being_written_is_not_the_old_one() {
+fn appends_after_a_rewrite_go_to_the_new_file() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
     add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
@@ -493,7 +493,7 @@ fn a_file_that_goes_on_being_written_is_not_the_old_one() {
         let entry = Entry::Transaction(cheap(from, 0).raw().clone());
         assert!(entries.contains(&entry), "{from}: {entries:?}");
     }
-    assert!(!beside(&kept.path(), "tmp").exists());
+    assert!(!with_added_extension(&kept.path(), "tmp").exists());
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! What writes the journal's file: its own thread, and those of clients that find it idle.
+//! The writer of the journal's file. The journal's own thread uses it, and so does any client's
+//! thread that finds it idle.
 
 use std::{
     fs::{File, OpenOptions},
@@ -13,17 +14,18 @@ use axolotl_common::crypto::random_bytes;
 use parking_lot::Mutex;
 
 use super::{
-    JournalFailure, JournalOptions, Shared, beside,
+    JournalFailure, JournalOptions, SharedState,
     format::{self, Entry, Salt},
+    with_added_extension,
 };
-use crate::{counters::PoolCounters, pool::Pool, queue::size_of};
+use crate::{counters::PoolCounters, pool::Pool, queue::estimated_memory};
 
 /// Bytes that are gathered before they are written while a file is rewritten.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The file that is appended to.
 #[derive(Debug)]
-pub(super) struct Current {
+pub(super) struct OpenFile {
     pub(super) file: File,
     salt: Salt,
     bytes: usize,
@@ -33,10 +35,10 @@ pub(super) struct Current {
 pub(super) struct Writer {
     path: PathBuf,
     options: JournalOptions,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     pool: Arc<Mutex<Pool>>,
     counters: PoolCounters,
-    pub(super) current: Option<Current>,
+    pub(super) current: Option<OpenFile>,
     buffer: Vec<u8>,
 }
 
@@ -44,7 +46,7 @@ impl Writer {
     pub(super) fn new(
         path: PathBuf,
         options: JournalOptions,
-        shared: Arc<Shared>,
+        shared: Arc<SharedState>,
         pool: Arc<Mutex<Pool>>,
         counters: PoolCounters,
     ) -> Self {
@@ -64,37 +66,41 @@ impl Writer {
         let mut state = self.shared.state.lock();
         let now = Instant::now();
         if state.due_at(now).is_none_or(|at| at > now) {
-            return; // a client was first
+            // A client's thread has written the entries in the meantime.
+            return;
         }
-        if !state.rewrite {
+        if !state.needs_rewrite {
             drop(state);
             return self.append_pending();
         }
-        state.rewrite = false;
+
+        state.needs_rewrite = false;
         state.drop_pending();
-        let written = state.pushed;
+        let written_count = state.pushed_count;
         drop(state);
+
         let outcome = self.rewrite();
-        self.finish(outcome, written);
+        self.finish(outcome, written_count);
     }
 
-    /// Appends the pending entries, unless the file is to be written again as a whole: that takes longer, and is for
-    /// the journal's own thread.
+    /// Appends the pending entries, unless the file needs a rewrite. A rewrite takes longer, and is
+    /// left to the journal's own thread.
     pub(super) fn append_pending(&mut self) {
         let mut state = self.shared.state.lock();
-        if state.rewrite || state.pending.is_empty() {
+        if state.needs_rewrite || state.pending.is_empty() {
             return;
         }
-        let (entries, written) = state.take_pending();
+        let (entries, written_count) = state.take_pending();
         drop(state);
+
         let outcome = self.append(&entries);
-        self.finish(outcome, written);
+        self.finish(outcome, written_count);
     }
 
-    fn finish(&mut self, outcome: Result<(), JournalFailure>, written: u64) {
+    fn finish(&mut self, outcome: Result<(), JournalFailure>, written_count: u64) {
         match outcome {
-            Ok(()) => self.succeeded(written),
-            Err(failure) => self.failed(failure),
+            Ok(()) => self.on_success(written_count),
+            Err(failure) => self.on_failure(failure),
         }
     }
 
@@ -102,27 +108,40 @@ impl Writer {
         let Some(current) = &mut self.current else {
             return self.rewrite();
         };
+
         self.buffer.clear();
         for entry in entries {
             format::encode(current.salt, entry, &mut self.buffer);
         }
-        let wrote = current.file.write_all(&self.buffer);
-        wrote.map_err(JournalFailure::file("append to it"))?;
+        current
+            .file
+            .write_all(&self.buffer)
+            .map_err(JournalFailure::file("append to it"))?;
         current.bytes += self.buffer.len();
         self.buffer.shrink_to(CHUNK_BYTES);
-        let bytes = current.bytes;
-        if bytes > self.options.floor_bytes && bytes > self.bytes_allowed() {
-            self.shared.state.lock().rewrite = true;
+
+        // Compact the file once it holds too many transactions that have left the pool.
+        let file_bytes = current.bytes;
+        if file_bytes > self.options.floor_bytes && file_bytes > self.rewrite_threshold_bytes() {
+            self.shared.state.lock().needs_rewrite = true;
             self.shared.wake_writer.notify_one();
         }
-        self.count();
+        self.update_size_metric();
         Ok(())
     }
 
-    /// Twice the live bytes, and the floor: the pool's count of a transaction is more than twice its
-    /// record.
-    fn bytes_allowed(&self) -> usize {
-        let waiting: usize = self.shared.state.lock().waiting.iter().map(size_of).sum();
+    /// Returns the size above which the file is rewritten: twice its live bytes plus the floor. The
+    /// pool's memory estimates need no doubling, because each is already more than twice the size
+    /// of the transaction's record.
+    fn rewrite_threshold_bytes(&self) -> usize {
+        let waiting: usize = self
+            .shared
+            .state
+            .lock()
+            .awaiting_admission
+            .iter()
+            .map(estimated_memory)
+            .sum();
         let pool = self.pool.lock();
         let interrupted = pool.interrupted_count() * format::INTERRUPTED_RECORD_BYTES;
         pool.stats().bytes + waiting + 2 * interrupted + self.options.floor_bytes
@@ -132,7 +151,7 @@ impl Writer {
     /// replaces the old one. Entries that are pushed meanwhile follow.
     fn rewrite(&mut self) -> Result<(), JournalFailure> {
         self.current = None;
-        let temporary = beside(&self.path, "tmp");
+        let temporary = with_added_extension(&self.path, "tmp");
         match self.write_new(&temporary) {
             Ok(current) => self.current = Some(current),
             Err(failure) => {
@@ -141,11 +160,11 @@ impl Writer {
                 return Err(failure);
             }
         }
-        self.count();
+        self.update_size_metric();
         Ok(())
     }
 
-    fn write_new(&mut self, temporary: &std::path::Path) -> Result<Current, JournalFailure> {
+    fn write_new(&mut self, temporary: &std::path::Path) -> Result<OpenFile, JournalFailure> {
         let salt = Salt(random_bytes());
         let mut file = OpenOptions::new()
             .write(true)
@@ -154,47 +173,53 @@ impl Writer {
             .mode(0o600)
             .open(temporary)
             .map_err(JournalFailure::file("create it"))?;
-        let waiting = self.shared.state.lock().waiting.clone();
+
+        let waiting = self.shared.state.lock().awaiting_admission.clone();
         let (pooled, interrupted) = {
             let pool = self.pool.lock();
             (pool.by_arrival(), pool.interrupted())
         };
         let interrupted = interrupted.into_iter().map(Entry::Interrupted);
-        let transactions = waiting.into_iter().chain(pooled);
-        let transactions = transactions.map(|tx| Entry::Transaction(tx.raw().clone()));
+        let transactions = waiting
+            .into_iter()
+            .chain(pooled)
+            .map(|tx| Entry::Transaction(tx.raw().clone()));
+
         let mut bytes = 0;
         self.buffer.clear();
         self.buffer.extend_from_slice(&format::header(salt));
         for entry in interrupted.chain(transactions) {
             format::encode(salt, &entry, &mut self.buffer);
             if self.buffer.len() >= CHUNK_BYTES {
-                bytes += flush(&mut file, &mut self.buffer)?;
+                bytes += write_buffer(&mut file, &mut self.buffer)?;
             }
         }
-        bytes += flush(&mut file, &mut self.buffer)?;
+        bytes += write_buffer(&mut file, &mut self.buffer)?;
+
         std::fs::rename(temporary, &self.path).map_err(JournalFailure::file("replace it"))?;
-        Ok(Current { file, salt, bytes })
+        Ok(OpenFile { file, salt, bytes })
     }
 
-    fn count(&self) {
+    fn update_size_metric(&self) {
         let bytes = self.current.as_ref().map_or(0, |current| current.bytes);
         self.counters.journal_bytes.set(bytes as u64);
     }
 
-    fn succeeded(&self, written: u64) {
+    fn on_success(&self, written_count: u64) {
         let mut state = self.shared.state.lock();
-        state.written = written;
+        state.written_count = written_count;
         state.retry_at = None;
         if state.failure.take().is_some() {
             tracing::info!(path = %self.path.display(), "the transaction journal is writable again");
         }
         drop(state);
-        self.shared.written.notify_all();
+        self.shared.write_finished.notify_all();
     }
 
-    fn failed(&mut self, failure: JournalFailure) {
+    fn on_failure(&mut self, failure: JournalFailure) {
         self.current = None;
         self.counters.journal_failures.inc();
+
         let mut state = self.shared.state.lock();
         if state.failure.is_none() {
             tracing::error!(
@@ -203,15 +228,17 @@ impl Writer {
             );
         }
         state.failure = Some(failure);
-        state.rewrite = !state.closing;
+        // The file may end in a partial record, so write a new one, unless the journal is closing.
+        state.needs_rewrite = !state.is_closing;
         state.retry_at = Some(Instant::now() + self.options.retry_interval);
         drop(state);
         self.shared.wake_writer.notify_one();
-        self.shared.written.notify_all();
+        self.shared.write_finished.notify_all();
     }
 }
 
-fn flush(file: &mut File, buffer: &mut Vec<u8>) -> Result<usize, JournalFailure> {
+/// Writes the buffer to the file and clears it. Returns the number of bytes written.
+fn write_buffer(file: &mut File, buffer: &mut Vec<u8>) -> Result<usize, JournalFailure> {
     let bytes = buffer.len();
     file.write_all(buffer)
         .map_err(JournalFailure::file("write it"))?;

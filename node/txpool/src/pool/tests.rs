@@ -47,7 +47,7 @@ impl Reference {
     }
 
     fn bytes(&self) -> usize {
-        self.txs.iter().map(queue::size_of).sum()
+        self.txs.iter().map(queue::estimated_memory).sum()
     }
 
     fn full(&self) -> bool {

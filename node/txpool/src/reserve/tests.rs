@@ -17,13 +17,13 @@ fn client(address: u32, forwarded_for: impl IntoIterator<Item = u32>) -> ClientP
 
 /// Lets clients take places in turn until none gets one, and returns how many they took.
 fn flood(reserve: &mut Reserve, clients: &[ClientPath], is_behind_gap: bool) -> usize {
-    let before = reserve.taken;
+    let before = reserve.taken_places;
     for client in clients.iter().cycle().take(clients.len() * PLACES) {
         if reserve.has_place(PLACES, *client, is_behind_gap) {
             reserve.take(*client, B256::ZERO);
         }
     }
-    reserve.taken - before
+    reserve.taken_places - before
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn floods_leave_places_for_a_newcomer() {
         flood(&mut reserve, &flooders, false);
         let got = flood(&mut reserve, &[newcomer], false);
         assert!(got >= least, "{case}: {got}");
-        assert!(reserve.taken <= PLACES, "{case}");
+        assert!(reserve.taken_places <= PLACES, "{case}");
     }
 }
 
@@ -80,10 +80,10 @@ fn a_client_of_a_gateway_gains_no_places_by_inventing_addresses() {
 #[test]
 fn gaps_get_few_places_and_a_block_frees_all() {
     let (mut reserve, one) = (Reserve::default(), [client(1, None)]);
-    assert_eq!(flood(&mut reserve, &one, true), UNORDERED_PLACES);
+    assert_eq!(flood(&mut reserve, &one, true), MAX_UNORDERED_PLACES);
     reserve.retain(|_| true);
-    assert_eq!(flood(&mut reserve, &one, false), 410 - UNORDERED_PLACES);
+    assert_eq!(flood(&mut reserve, &one, false), 410 - MAX_UNORDERED_PLACES);
     reserve.retain(|_| false);
-    assert!(reserve.held.is_empty());
+    assert!(reserve.hashes_by_client.is_empty());
     assert_eq!(flood(&mut reserve, &one, false), 410);
 }

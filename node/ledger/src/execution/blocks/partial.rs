@@ -12,8 +12,8 @@ use alloy_rlp::Encodable;
 use axolotl_cores::Cores;
 
 use super::{
-    compare, finish, header_after,
-    run::{Included, Run, SuspendedRun},
+    compare_headers, finish, header_after,
+    run::{Inclusion, Run, SuspendedRun},
 };
 use crate::{
     block::{Block, block_list, builder_of, list_payload, requests_hash},
@@ -156,7 +156,7 @@ impl PartialBlock {
         let body_bytes = self.size.body_bytes(&self.draft);
         let executed = finish(self.draft, self.run, state, self.record_writes, cores)?;
 
-        // The gas used has lengthened the header.
+        // Check the size again, because filling in the gas used may have lengthened the header.
         self.size
             .check(body_bytes + executed.block.header.length())?;
         Ok(executed)
@@ -178,10 +178,11 @@ fn compare_before_execution(
         requests_hash: Some(requests_hash(requests)),
         ..expected.clone()
     };
-    compare(found, &expected)
+    compare_headers(found, &expected)
 }
 
-/// Executes transactions and appends them to `draft`. Any that does not fit makes the block invalid.
+/// Executes transactions and appends them to `draft`. A transaction that does not fit makes the
+/// block invalid.
 fn execute_into(
     draft: &mut Block,
     run: &mut Run<'_>,
@@ -198,8 +199,8 @@ fn execute_into(
         };
 
         match outcome {
-            Ok(Included::Yes) => draft.transactions.push(tx),
-            Ok(Included::LogsDoNotFit { bytes, limit }) => {
+            Ok(Inclusion::Included) => draft.transactions.push(tx),
+            Ok(Inclusion::LogsDoNotFit { bytes, limit }) => {
                 let size = run.log_bytes().saturating_add(bytes);
                 return Err(InvalidBlock::LogsTooLong { index, size, limit }.into());
             }

@@ -1,9 +1,10 @@
-//! Executes a final block again, to learn its receipts, or the addresses and slots behind the keys that it adds to the state.
+//! Executes a final block again, to learn its receipts, or the addresses and slots behind the
+//! hashed keys that it adds to the state.
 
 use std::collections::BTreeSet;
 
 use super::{
-    compare,
+    compare_headers,
     run::{Key, Run},
 };
 use crate::{
@@ -22,16 +23,18 @@ use crate::{
 pub struct Reexecuted {
     /// The block's changes, with stale storage roots.
     pub diff: StateDiff,
-    /// At least the accounts and slots that it creates.
+    /// At least the accounts and slots that the block creates.
     pub created: BTreeSet<Key>,
     /// Its receipts, not yet compared with the header.
     pub receipts: Vec<Receipt>,
 }
 
-/// Executes a final block on the state below it. No trie is read or updated, and the block's record is not verified again.
+/// Executes a final block on its parent's state. No trie is read or updated, and the block's record
+/// is not verified again.
 ///
 /// # Errors
-/// When the state cannot be read, a transaction is invalid, or the gas used differs from the header.
+/// When the state cannot be read, a transaction is invalid, or the gas used differs from the
+/// header.
 pub fn reexecute_block(
     spec: &ChainSpec,
     block: &Block,
@@ -40,14 +43,17 @@ pub fn reexecute_block(
     let header = &block.header;
     let schedules = Schedules::read(spec, state)?;
     let rules = schedules.rules_of(spec, header)?;
-    let writes = schedules.writes(spec, header.number, &block.requests);
-    let writes = writes.map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
+    let writes = schedules
+        .writes(spec, header.number, &block.requests)
+        .map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
+
     let mut run = Run::start(spec, (header, rules), state, &Unlimited)?;
     for (index, tx) in block.transactions.iter().enumerate() {
-        // One that is left out shows in the gas used.
+        // If a transaction is left out because of its logs, the check of the gas used fails below.
         run.transact(tx).map_err(|refusal| match refusal {
             EvmRejection::Transaction(why) => {
-                let (hash, why) = (tx.hash(), Box::new(why));
+                let hash = tx.hash();
+                let why = Box::new(why);
                 ExecutionError::Invalid(InvalidBlock::Transaction { index, hash, why })
             }
             EvmRejection::State(error) => ExecutionError::State(error),
@@ -58,7 +64,7 @@ pub fn reexecute_block(
     let run = run.suspend().pay_miner(state, header.beneficiary)?;
     let mut expected = header.clone();
     expected.gas_used = run.gas_used;
-    compare(header, &expected)?;
+    compare_headers(header, &expected)?;
 
     let mut diff = run.state.diff();
     let mut created = run.state.created();

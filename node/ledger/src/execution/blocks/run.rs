@@ -26,14 +26,14 @@ use crate::{
     transaction::{Transaction, TransactionError},
 };
 
-/// A transaction that changes more keys than this is left out if no time is left for its part of
-/// the root. So many keys take at most 5 ms.
-const FREE_KEYS: usize = 64;
+/// A transaction that adds more changed state keys than this to a block is left out if no time
+/// remains for its share of the state root. This many keys take at most 5 ms.
+const MAX_KEYS_WITHOUT_TIME_CHECK: usize = 64;
 
 /// Whether an executed transaction is included in the block.
-pub(super) enum Included {
+pub(super) enum Inclusion {
     /// The transaction is included, and its effects stand.
-    Yes,
+    Included,
     /// The transaction is left out: the block's logs would be too long. The state is unchanged.
     LogsDoNotFit {
         /// Size of its logs, bytes.
@@ -68,21 +68,22 @@ struct Progress {
     base_fee: u64,
     gas_limit: u64,
     gas_used: u64,
-    /// Gas of the calls to the account rules. It takes room in the block, but nobody pays for it.
+    /// Gas of the calls to the account rules. It counts against the gas limit, but nobody pays.
     rule_gas: u64,
-    /// Most bytes of logs; `None` on chains of earlier releases.
+    /// The limit on the logs of a block; `None` on chains of earlier releases.
     max_log_bytes: Option<u64>,
     /// Whether a transaction may lack a chain id.
     allows_unprotected: bool,
     log_bytes: u64,
-    /// Most bytes of receipts in the block log. This is no rule of validity, so it is `None` unless
-    /// a block is built.
-    receipts_room: Option<u64>,
-    /// The part of `receipts_room` that is used.
-    stored_bytes: u64,
+    /// The limit on a block's receipts in the block log. This is not a rule of validity, so it is
+    /// `None` unless the block is being built.
+    max_receipt_bytes: Option<u64>,
+    /// The size that the receipts so far take in the block log.
+    stored_receipt_bytes: u64,
     receipts: Vec<Receipt>,
-    /// The keys for whose part of the state root time is reserved; `None` unless a block is built.
-    reserved: Option<BTreeSet<Key>>,
+    /// The changed keys for which time is reserved to compute the state root. It is `None` unless
+    /// the block is being built.
+    reserved_keys: Option<BTreeSet<Key>>,
 }
 
 /// An account, or one of its slots.
@@ -118,10 +119,10 @@ impl<'a> Run<'a> {
             max_log_bytes: spec.max_log_bytes,
             allows_unprotected: spec.allows_unprotected,
             log_bytes: 0,
-            receipts_room: None,
-            stored_bytes: 0,
+            max_receipt_bytes: None,
+            stored_receipt_bytes: 0,
             receipts: Vec::new(),
-            reserved: None,
+            reserved_keys: None,
         };
         Ok(Self { evm, progress })
     }
@@ -129,8 +130,8 @@ impl<'a> Run<'a> {
     /// Adds the limits that bind only the builder of a block: time for the roots, and room in the
     /// block log.
     pub(super) fn reserve_for_building(&mut self, spec: &ChainSpec) {
-        self.progress.reserved = Some(BTreeSet::default());
-        self.progress.receipts_room = spec.block_limits().max_receipt_bytes();
+        self.progress.reserved_keys = Some(BTreeSet::default());
+        self.progress.max_receipt_bytes = spec.block_limits().max_receipt_bytes();
     }
 
     /// Drops the EVM, which keeps nothing from one transaction to the next except in its state.
@@ -142,8 +143,8 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn gas_left(&self) -> u64 {
-        // The check of the last transaction may exceed the limit. Otherwise one that asks for all
-        // the gas of a block could never be included.
+        // The call to the account rules for the last transaction may exceed the block's gas limit.
+        // Otherwise a transaction that asks for all the gas of a block could never be included.
         let progress = &self.progress;
         (progress.gas_limit - progress.gas_used).saturating_sub(progress.rule_gas)
     }
@@ -170,7 +171,7 @@ impl<'a> Run<'a> {
     }
 
     /// Executes one transaction whose gas limit is not above [`Run::gas_left`].
-    pub(super) fn transact(&mut self, tx: &Transaction) -> Result<Included, EvmRejection> {
+    pub(super) fn transact(&mut self, tx: &Transaction) -> Result<Inclusion, EvmRejection> {
         if !self.progress.allows_unprotected && !tx.is_protected() {
             return Err(EvmRejection::Transaction(
                 TransactionError::NotReplayProtected,
@@ -179,13 +180,16 @@ impl<'a> Run<'a> {
         Transaction::check_size(tx.raw(), self.progress.rules.params.max_transaction_bytes)
             .map_err(EvmRejection::Transaction)?;
         self.check_permission(tx)?;
+
         begin_transaction(&mut self.evm);
         let executed = self
             .evm
             .transact(tx_env(tx))
             .map_err(|error| refusal(error, &self.evm.ctx, self.progress.base_fee))?;
+
         let result = executed.result;
-        let (success, gas_used) = (result.is_success(), result.tx_gas_used());
+        let success = result.is_success();
+        let gas_used = result.tx_gas_used();
         let (logs, failure) = match result {
             ExecutionResult::Success { logs, .. } => (logs, None),
             ExecutionResult::Revert { output, .. } => {
@@ -193,50 +197,61 @@ impl<'a> Run<'a> {
             }
             ExecutionResult::Halt { .. } => (Vec::new(), Some(Failure::Halted)),
         };
+
+        // Nothing is committed yet, so the transaction can still be left out.
         let bytes = log_bytes(&logs);
         if let Some(limit) = self.progress.max_log_bytes
             && self.progress.log_bytes.saturating_add(bytes) > limit
         {
-            return Ok(Included::LogsDoNotFit { bytes, limit });
+            return Ok(Inclusion::LogsDoNotFit { bytes, limit });
         }
-        let stored = self
+
+        let receipt_bytes = self
             .progress
-            .receipts_room
+            .max_receipt_bytes
             .map_or(0, |_| stored_bytes(&logs));
-        if let Some(limit) = self.progress.receipts_room
-            && self.progress.stored_bytes + stored > limit
+        if let Some(limit) = self.progress.max_receipt_bytes
+            && self.progress.stored_receipt_bytes + receipt_bytes > limit
         {
-            return Ok(Included::LogsDoNotFit {
-                bytes: stored,
+            return Ok(Inclusion::LogsDoNotFit {
+                bytes: receipt_bytes,
                 limit,
             });
         }
-        self.reserve_root(&executed.state)?;
+
+        self.reserve_root_time(&executed.state)?;
+
         self.evm.commit(executed.state);
         self.progress.log_bytes += bytes;
-        self.progress.stored_bytes += stored;
+        self.progress.stored_receipt_bytes += receipt_bytes;
+
         let gas = (self.progress.gas_used, gas_used);
         let receipt = Receipt::new(tx, self.progress.base_fee, gas, (success, logs));
         self.progress.receipts.push(Receipt { failure, ..receipt });
         self.progress.gas_used += gas_used;
-        Ok(Included::Yes)
+        Ok(Inclusion::Included)
     }
 
-    /// Reserves time for the part of the roots that a transaction causes. A key costs once, however often the block changes it.
-    fn reserve_root(&mut self, state: &EvmState) -> Result<(), EvmRejection> {
-        let Some(reserved) = &mut self.progress.reserved else {
+    /// Reserves time for a transaction's share of the roots. Each key counts once, however often
+    /// the block changes it.
+    fn reserve_root_time(&mut self, state: &EvmState) -> Result<(), EvmRejection> {
+        let Some(reserved_keys) = &mut self.progress.reserved_keys else {
             return Ok(());
         };
-        let new: Vec<Key> = changed_keys(state)
-            .filter(|key| !reserved.contains(key))
+
+        let new_keys: Vec<Key> = changed_keys(state)
+            .filter(|key| !reserved_keys.contains(key))
             .collect();
-        let keys = u32::try_from(new.len()).unwrap_or(u32::MAX);
+        let key_count = u32::try_from(new_keys.len()).unwrap_or(u32::MAX);
+        let root_time = MAX_ROOT_TIME_PER_KEY.saturating_mul(key_count);
+
         let meter = &self.evm.ctx.chain;
-        if new.len() > FREE_KEYS && !meter.has(MAX_ROOT_TIME_PER_KEY.saturating_mul(keys)) {
+        if new_keys.len() > MAX_KEYS_WITHOUT_TIME_CHECK && !meter.has_time_for(root_time) {
             return Err(EvmRejection::Interrupted);
         }
-        reserved.extend(new);
-        meter.reserve(keys);
+
+        reserved_keys.extend(new_keys);
+        meter.reserve(key_count);
         Ok(())
     }
 }
@@ -299,9 +314,10 @@ pub(in crate::execution) fn begin_block<I>(
         if !evm.ctx.journaled_state.database.has_code(contract)? {
             continue;
         }
-        // Both EIPs: a call that fails changes nothing, and the block stays valid.
-        let done = evm.system_call_commit(contract, word.0.into());
-        match done.map_err(|error| refusal(error, &evm.ctx, 0)) {
+
+        // Under both EIPs, a call that fails changes nothing, and the block stays valid.
+        let outcome = evm.system_call_commit(contract, word.0.into());
+        match outcome.map_err(|error| refusal(error, &evm.ctx, 0)) {
             Ok(_) | Err(EvmRejection::Transaction(_)) => {}
             Err(EvmRejection::State(error)) => return Err(error.into()),
             Err(EvmRejection::Interrupted) => return Err(ExecutionError::Interrupted),

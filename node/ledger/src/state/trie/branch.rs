@@ -16,13 +16,14 @@ pub struct BranchKey {
 }
 
 impl BranchKey {
-    /// Returns the position above a key, after so many of its nibbles.
+    /// Returns the position whose prefix is the first `nibbles` nibbles of `key`.
     pub fn above(account: Option<B256>, key: &B256, nibbles: usize) -> Self {
         let prefix = prefix_of(key, nibbles);
         Self { account, prefix }
     }
 
-    /// Returns the position under which lie exactly the keys from `first` to `last`, if there is one.
+    /// Returns the position under which lie exactly the keys from `first` to `last`, if there is
+    /// one.
     pub fn of_range(account: Option<B256>, first: B256, last: B256) -> Option<Self> {
         let key = Self::above(account, &first, common_nibbles(&first, &last));
         (range_of(&key.prefix) == (first, last)).then_some(key)
@@ -33,8 +34,8 @@ impl BranchKey {
         range_of(&self.prefix)
     }
 
-    /// The key under which a store keeps the branch: the account's key if there is one, the number of nibbles in the
-    /// prefix, and the prefix with two nibbles a byte.
+    /// Encodes the key under which a store keeps the branch: the account's key if there is one, the
+    /// number of nibbles in the prefix, and the prefix with two nibbles per byte.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(65);
         if let Some(account) = self.account {
@@ -50,14 +51,15 @@ impl BranchKey {
 /// A child node of a branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
-    /// Keys below.
+    /// The number of leaves below.
     pub leaves: u64,
-    /// The node as it appears in the branch node above: its hash, or itself if it is shorter than that.
+    /// The node as it appears in the branch node above: its hash, or itself if it is shorter than
+    /// that.
     pub node: RlpNode,
 }
 
-/// The nodes one nibble below a prefix. Where there is one only, the trie has no branch node at this place but an
-/// extension node that passes through it.
+/// The nodes one nibble below a prefix. If there is only one, the Merkle Patricia trie has no
+/// branch node at this position, but an extension node that passes through it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Branch {
     mask: TrieMask,
@@ -75,30 +77,33 @@ impl Branch {
         Self { mask, children }
     }
 
-    /// Keys below.
+    /// Returns the number of leaves below.
     pub fn leaves(&self) -> u64 {
         self.children.iter().map(|child| child.leaves).sum()
     }
 
-    /// The nodes below with their nibbles, ascending.
+    /// Returns the children with their nibbles, in ascending order.
     pub fn children(&self) -> impl ExactSizeIterator<Item = (u8, &Child)> {
         self.mask.iter().zip(&self.children)
     }
 
-    /// The node below with this nibble.
+    /// Returns the child at this nibble.
     pub fn child(&self, nibble: u8) -> Option<&Child> {
-        let before = self.mask.get() & ((1 << nibble) - 1);
-        let found = self.children.get(before.count_ones() as usize);
-        found.filter(|_| self.mask.is_bit_set(nibble))
+        // Only existing children are stored, so the index is the number of lower bits in the mask.
+        let lower_bits = self.mask.get() & ((1 << nibble) - 1);
+        self.children
+            .get(lower_bits.count_ones() as usize)
+            .filter(|_| self.mask.is_bit_set(nibble))
     }
 
-    /// Bytes in memory.
+    /// Returns the size in memory, in bytes.
     pub fn size(&self) -> usize {
         size_of::<Self>() + self.children.len() * size_of::<Child>()
     }
 
-    /// The bytes that a store keeps: the mask of the nibbles, and for each child the number of leaves (LEB128), the
-    /// length of the node in a byte, and the node; of a hash, 32 bytes without its RLP prefix.
+    /// Encodes the branch for a store. After the mask of the nibbles, each child has its number of
+    /// leaves (LEB128), the length of its node (one byte), and the node. A hash is written as 32
+    /// bytes, without its RLP prefix.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 + self.children.len() * 36);
         out.extend_from_slice(&self.mask.get().to_be_bytes());
@@ -109,6 +114,7 @@ impl Branch {
                 leaves >>= 7;
             }
             out.push(leaves as u8);
+
             let hash = child.node.as_hash();
             let node = hash.as_ref().map_or(&child.node[..], |hash| &hash[..]);
             out.push(node.len() as u8);
@@ -130,7 +136,9 @@ impl Branch {
         let mask = TrieMask::new(u16::from_be_bytes(*mask));
         let mut children = Vec::with_capacity(mask.len());
         for _ in 0..mask.len() {
-            let (mut leaves, mut shift) = (0u64, 0);
+            // The number of leaves, in LEB128.
+            let mut leaves = 0u64;
+            let mut shift = 0;
             loop {
                 let (byte, after) = rest.split_first()?;
                 rest = after;
@@ -140,6 +148,7 @@ impl Branch {
                     break;
                 }
             }
+
             let (length, after) = rest.split_first()?;
             let (node, after) = after.split_at_checked(usize::from(*length))?;
             rest = after;
@@ -150,6 +159,7 @@ impl Branch {
             };
             children.push(Child { leaves, node });
         }
+
         (rest.is_empty() && !children.is_empty()).then(|| Self {
             mask,
             children: children.into(),

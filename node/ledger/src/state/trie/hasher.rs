@@ -17,11 +17,11 @@ pub(super) struct Hasher {
 
 impl Hasher {
     /// Returns the encoding of the node that was built last.
-    pub(super) fn last(&self) -> &[u8] {
+    pub(super) fn last_encoding(&self) -> &[u8] {
         &self.rlp
     }
 
-    /// The leaf node whose path begins after `depth` nibbles of its key.
+    /// Builds the leaf node whose path begins after `depth` nibbles of its key.
     pub(super) fn leaf<V: Value>(&mut self, (key, value): &Leaf<V>, depth: usize) -> RlpNode {
         self.value.clear();
         value.encode_value(&mut self.value);
@@ -29,13 +29,13 @@ impl Hasher {
         LeafNodeRef::new(&Nibbles::unpack(key).slice(depth..), &self.value).rlp(&mut self.rlp)
     }
 
-    /// The extension node with this path to a branch node.
+    /// Builds the extension node with this path to a branch node.
     pub(super) fn extension(&mut self, path: &Nibbles, branch: &RlpNode) -> RlpNode {
         self.rlp.clear();
         ExtensionNodeRef::new(path, branch).rlp(&mut self.rlp)
     }
 
-    /// The branch node over at least two nodes, ascending by nibble.
+    /// Builds the branch node over at least two nodes, which must ascend by nibble.
     pub(super) fn branch<'n>(&mut self, nodes: impl Iterator<Item = (u8, &'n RlpNode)>) -> RlpNode {
         let base = self.stack.len();
         let mut mask = TrieMask::default();
@@ -54,7 +54,8 @@ impl Hasher {
         node
     }
 
-    /// The branch node over leaves that agree in their first `depth` nibbles and part there.
+    /// Builds the branch node over leaves that share their first `depth` nibbles and diverge after
+    /// them.
     pub(super) fn branch_of_leaves<V: Value>(
         &mut self,
         leaves: &[Leaf<V>],
@@ -70,17 +71,20 @@ impl Hasher {
         self.branch_of_stack(base, mask)
     }
 
-    /// Returns the reference in the branch node above to leaves that agree in their first `depth` nibbles.
+    /// Returns the parent's reference to the subtrie over leaves that share their first `depth`
+    /// nibbles.
     fn subtrie<V: Value>(&mut self, leaves: &[Leaf<V>], depth: usize) -> RlpNode {
-        let (first, last) = (&leaves[0], &leaves[leaves.len() - 1]);
+        let first = &leaves[0];
+        let last = &leaves[leaves.len() - 1];
         if leaves.len() == 1 {
             return self.leaf(first, depth);
         }
-        let parting = common_nibbles(&first.0, &last.0);
-        let branch = self.branch_of_leaves(leaves, parting);
-        if parting == depth {
+
+        let branch_depth = common_nibbles(&first.0, &last.0);
+        let branch = self.branch_of_leaves(leaves, branch_depth);
+        if branch_depth == depth {
             return branch;
         }
-        self.extension(&prefix_of(&first.0, parting).slice(depth..), &branch)
+        self.extension(&prefix_of(&first.0, branch_depth).slice(depth..), &branch)
     }
 }

@@ -9,25 +9,26 @@ use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
 use axolotl_cores::Cores;
 
 use super::{
-    BUCKET_LEAVES, Branch, Child, Leaf, LeafChange, Stored, Value, child_prefix, common_nibbles,
-    hasher::Hasher, nibble, prefix_of, read_branch, read_bucket,
+    BUCKET_LEAVES, Branch, Child, Leaf, LeafChange, StoredTrie, Value, child_prefix,
+    common_nibbles, hasher::Hasher, nibble, prefix_of, read_branch, read_bucket,
 };
 use crate::state::StateError;
 
-pub(in crate::state) use self::ascending::Ascending;
+pub(in crate::state) use self::ascending::StreamingTrie;
 
-/// Takes the branches that changed; `None` for one that is to be removed.
-pub(crate) type Changed<'a> = dyn FnMut(Nibbles, Option<Arc<Branch>>) + 'a;
+/// A callback that receives each changed branch, or `None` for a branch to remove.
+pub(crate) type BranchSink<'a> = dyn FnMut(Nibbles, Option<Arc<Branch>>) + 'a;
 
-/// Changed keys for which another core is used: they take several times as long as the start of its thread.
+/// The number of changed keys that justifies another core. Processing them takes several times as
+/// long as starting a thread.
 pub(in crate::state) const KEYS_PER_CORE: usize = 64;
 
 /// A trie after changes.
-pub(in crate::state) struct Updated {
+pub(in crate::state) struct TrieUpdate {
     pub(in crate::state) root: B256,
     /// The branches that changed; `None` for one that is to be removed.
     pub(in crate::state) branches: Vec<(Nibbles, Option<Arc<Branch>>)>,
-    /// Those of them that were stored, as they were.
+    /// The previous values of the changed branches that were stored before.
     pub(in crate::state) replaced: Vec<(Nibbles, Arc<Branch>)>,
 }
 
@@ -36,43 +37,46 @@ pub(in crate::state) struct Updated {
 /// # Errors
 /// When the trie cannot be read, or a branch that must be there is not.
 pub(in crate::state) fn update<V: Value>(
-    trie: &dyn Stored<V>,
+    trie: &dyn StoredTrie<V>,
     changes: &[LeafChange<V>],
     cores: Cores,
-) -> Result<Updated, StateError> {
+) -> Result<TrieUpdate, StateError> {
     let mut branches = Vec::new();
     let mut changed = |prefix, branch| branches.push((prefix, branch));
-    let mut update = Update::new(trie, &mut changed);
+    let mut update = Updater::new(trie, &mut changed);
+
     let root = Nibbles::new();
     let after = match trie.branch(&root)? {
         Some(branch) if changes.is_empty() => {
             read_subtrie(trie, root, branch.leaves(), &mut update.hasher)?
         }
-        Some(branch) => update.branch(root, branch, changes, cores)?,
-        None => update.bucket(root, read_bucket(trie, &root)?, changes)?,
+        Some(branch) => update.update_branch(root, branch, changes, cores)?,
+        None => update.update_bucket(root, read_bucket(trie, &root)?, changes)?,
     };
-    Ok(Updated {
+
+    Ok(TrieUpdate {
         root: after.root(&mut update.hasher),
         replaced: update.replaced,
         branches,
     })
 }
 
-/// Returns the node over all leaves under a prefix, ascending, as it appears in the branch node above the prefix, and hands
-/// the branches over them to `changed`; `None` without leaves.
+/// Builds the subtrie over all leaves under a prefix, which must ascend, and passes its branches to
+/// `changed`. Returns the subtrie's reference in its parent branch node, or `None` if there are no
+/// leaves.
 pub(crate) fn built_node<V: Value>(
     prefix: &Nibbles,
     leaves: &[Leaf<V>],
-    changed: &mut Changed<'_>,
+    changed: &mut BranchSink<'_>,
 ) -> Option<RlpNode> {
-    let mut update = Update::new(&Nothing, changed);
+    let mut update = Updater::new(&EmptyTrie, changed);
     let built = update.build(*prefix, leaves);
     let built = built.expect("nothing is read where all leaves are given");
     built.node(prefix.len(), &mut update.hasher)
 }
 
-/// Returns the branch node at `path` over at least two nodes, as it appears in the branch node above when its own
-/// path begins after `depth` nibbles.
+/// Returns the branch node at `path` over at least two nodes, as it appears in the branch node
+/// above when its own path begins after `depth` nibbles.
 pub(crate) fn branch_node(path: &Nibbles, nodes: &[(u8, RlpNode)], depth: usize) -> RlpNode {
     let mut hasher = Hasher::default();
     let node = hasher.branch(nodes.iter().map(|(nibble, node)| (*nibble, node)));
@@ -83,9 +87,9 @@ pub(crate) fn branch_node(path: &Nibbles, nodes: &[(u8, RlpNode)], depth: usize)
 }
 
 /// An empty stored trie.
-struct Nothing;
+struct EmptyTrie;
 
-impl<V> Stored<V> for Nothing {
+impl<V> StoredTrie<V> for EmptyTrie {
     fn branch(&self, _: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
         Ok(None)
     }
@@ -110,16 +114,16 @@ pub(super) enum Subtrie<V> {
 }
 
 impl<V: Value> Subtrie<V> {
-    /// The part of a trie over all leaves under a prefix, ascending.
+    /// Builds the subtrie over all leaves under a prefix, which must ascend.
     pub(super) fn of_bucket(leaves: &[Leaf<V>], hasher: &mut Hasher) -> Self {
         match leaves {
             [] => Self::Empty,
             [leaf] => Self::Leaf(leaf.clone()),
             [first, .., last] => {
-                let parting = common_nibbles(&first.0, &last.0);
+                let branch_depth = common_nibbles(&first.0, &last.0);
                 Self::Branch {
-                    path: prefix_of(&first.0, parting),
-                    node: hasher.branch_of_leaves(leaves, parting),
+                    path: prefix_of(&first.0, branch_depth),
+                    node: hasher.branch_of_leaves(leaves, branch_depth),
                     leaves: leaves.len() as u64,
                 }
             }
@@ -153,14 +157,14 @@ impl<V: Value> Subtrie<V> {
     }
 }
 
-/// A part of a trie below a prefix while it is rebuilt.
-enum Part<'a, V> {
+/// A child of a branch that is being rebuilt.
+enum RebuiltChild<'a, V> {
     /// The unchanged node.
     Kept(&'a Child),
     Changed(Subtrie<V>),
 }
 
-impl<V: Value> Part<'_, V> {
+impl<V: Value> RebuiltChild<'_, V> {
     fn leaves(&self) -> u64 {
         match self {
             Self::Kept(child) => child.leaves,
@@ -169,15 +173,16 @@ impl<V: Value> Part<'_, V> {
     }
 }
 
-struct Update<'a, 'b, V> {
-    trie: &'a dyn Stored<V>,
-    changed: &'a mut Changed<'b>,
+/// Applies changes to a stored trie, and reports the branches that change.
+struct Updater<'a, 'b, V> {
+    trie: &'a dyn StoredTrie<V>,
+    changed: &'a mut BranchSink<'b>,
     replaced: Vec<(Nibbles, Arc<Branch>)>,
     hasher: Hasher,
 }
 
-impl<'a, 'b, V: Value> Update<'a, 'b, V> {
-    fn new(trie: &'a dyn Stored<V>, changed: &'a mut Changed<'b>) -> Self {
+impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
+    fn new(trie: &'a dyn StoredTrie<V>, changed: &'a mut BranchSink<'b>) -> Self {
         Self {
             trie,
             changed,
@@ -187,7 +192,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
     }
 
     /// Applies changes, of which there is at least one, to the keys under a stored branch.
-    fn branch(
+    fn update_branch(
         &mut self,
         prefix: Nibbles,
         branch: Arc<Branch>,
@@ -195,41 +200,48 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         cores: Cores,
     ) -> Result<Subtrie<V>, StateError> {
         let depth = prefix.len();
-        let mut parts: [Option<Part<'_, V>>; 16] = [const { None }; 16];
+        let mut parts: [Option<RebuiltChild<'_, V>>; 16] = [const { None }; 16];
         for (nibble, child) in branch.children() {
-            parts[usize::from(nibble)] = Some(Part::Kept(child));
+            parts[usize::from(nibble)] = Some(RebuiltChild::Kept(child));
         }
-        let place = |group: &[LeafChange<V>]| usize::from(nibble(&group[0].0, depth));
+
+        // Group the changes by the child that they fall under.
+        let child_index = |group: &[LeafChange<V>]| usize::from(nibble(&group[0].0, depth));
         let groups = changes.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth));
         let cores = cores.for_work(changes.len(), KEYS_PER_CORE);
         if cores == Cores::ONE {
             for group in groups {
-                parts[place(group)] = Some(Part::Changed(self.child(prefix, &branch, group)?));
+                parts[child_index(group)] = Some(RebuiltChild::Changed(
+                    self.update_child(prefix, &branch, group)?,
+                ));
             }
         } else {
-            let (trie, groups) = (self.trie, groups.collect::<Vec<_>>());
-            let done = cores.map(&groups, |group| {
+            // Each group collects its changed branches separately. They are passed on in key order.
+            let trie = self.trie;
+            let groups: Vec<_> = groups.collect();
+            let results = cores.map(&groups, |group| {
                 let mut branches = Vec::new();
                 let mut changed = |prefix, branch| branches.push((prefix, branch));
-                let mut update = Update::new(trie, &mut changed);
-                let after = update.child(prefix, &branch, group);
+                let mut update = Updater::new(trie, &mut changed);
+                let after = update.update_child(prefix, &branch, group);
                 (after, update.replaced, branches)
             });
-            for (group, (after, replaced, branches)) in groups.iter().zip(done) {
-                parts[place(group)] = Some(Part::Changed(after?));
+            for (group, (after, replaced, branches)) in groups.iter().zip(results) {
+                parts[child_index(group)] = Some(RebuiltChild::Changed(after?));
                 self.replaced.extend(replaced);
                 for (prefix, branch) in branches {
                     (self.changed)(prefix, branch);
                 }
             }
         }
+
         let joined = self.join(prefix, &mut parts, true);
         self.replaced.push((prefix, branch));
         joined
     }
 
     /// Applies changes that all lie under one child of a stored branch.
-    fn child(
+    fn update_child(
         &mut self,
         prefix: Nibbles,
         branch: &Branch,
@@ -238,16 +250,18 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         let nibble = nibble(&changes[0].0, prefix.len());
         let below = child_prefix(&prefix, nibble);
         match branch.child(nibble) {
-            None => self.bucket(below, Vec::new(), changes),
+            None => self.update_bucket(below, Vec::new(), changes),
             Some(child) if child.leaves <= BUCKET_LEAVES => {
-                self.bucket(below, read_bucket(self.trie, &below)?, changes)
+                self.update_bucket(below, read_bucket(self.trie, &below)?, changes)
             }
-            Some(_) => self.branch(below, read_branch(self.trie, &below)?, changes, Cores::ONE),
+            Some(_) => {
+                self.update_branch(below, read_branch(self.trie, &below)?, changes, Cores::ONE)
+            }
         }
     }
 
     /// Applies changes to all leaves under a prefix where no branch is stored.
-    fn bucket(
+    fn update_bucket(
         &mut self,
         prefix: Nibbles,
         leaves: Vec<Leaf<V>>,
@@ -262,29 +276,30 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
             return Ok(Subtrie::of_bucket(leaves, &mut self.hasher));
         }
         let depth = prefix.len();
-        let mut parts: [Option<Part<'_, V>>; 16] = [const { None }; 16];
+        let mut parts: [Option<RebuiltChild<'_, V>>; 16] = [const { None }; 16];
         for group in leaves.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth)) {
             let nibble = nibble(&group[0].0, depth);
             let built = self.build(child_prefix(&prefix, nibble), group)?;
-            parts[usize::from(nibble)] = Some(Part::Changed(built));
+            parts[usize::from(nibble)] = Some(RebuiltChild::Changed(built));
         }
         self.join(prefix, &mut parts, false)
     }
 
-    /// Joins the parts under a prefix; `stored` says whether a branch is stored there.
+    /// Joins the children under a prefix into one subtrie, and reports the branch to store or
+    /// remove there. `has_stored_branch` says whether the prefix had a stored branch before.
     fn join(
         &mut self,
         prefix: Nibbles,
-        parts: &mut [Option<Part<'_, V>>; 16],
-        stored: bool,
+        parts: &mut [Option<RebuiltChild<'_, V>>; 16],
+        has_stored_branch: bool,
     ) -> Result<Subtrie<V>, StateError> {
-        let leaves: u64 = parts.iter().flatten().map(Part::leaves).sum();
+        let leaves: u64 = parts.iter().flatten().map(RebuiltChild::leaves).sum();
         let mut children = Vec::with_capacity(parts.len());
         for (nibble, part) in (0..).zip(&*parts) {
             let child = match part {
                 None => None,
-                Some(Part::Kept(child)) => Some((*child).clone()),
-                Some(Part::Changed(subtrie)) => {
+                Some(RebuiltChild::Kept(child)) => Some((*child).clone()),
+                Some(RebuiltChild::Changed(subtrie)) => {
                     let node = subtrie.node(prefix.len() + 1, &mut self.hasher);
                     let leaves = subtrie.leaves();
                     node.map(|node| Child { leaves, node })
@@ -292,6 +307,7 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
             };
             children.extend(child.map(|child| (nibble, child)));
         }
+
         let joined = if children.len() > 1 {
             let nodes = children
                 .iter()
@@ -302,29 +318,32 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
                 leaves,
             }
         } else {
+            // With fewer than two children there is no branch node. The only child, if any, moves
+            // up.
             let part_of =
                 |(nibble, _): &(u8, Child)| Some((*nibble, parts[usize::from(*nibble)].take()?));
             match children.first().and_then(part_of) {
                 None => Subtrie::Empty,
-                Some((_, Part::Changed(subtrie))) => subtrie,
-                Some((nibble, Part::Kept(child))) => {
+                Some((_, RebuiltChild::Changed(subtrie))) => subtrie,
+                Some((nibble, RebuiltChild::Kept(child))) => {
                     let below = child_prefix(&prefix, nibble);
                     read_subtrie(self.trie, below, child.leaves, &mut self.hasher)?
                 }
             }
         };
+
         if leaves > BUCKET_LEAVES {
             (self.changed)(prefix, Some(Arc::new(Branch::new(children))));
-        } else if stored {
+        } else if has_stored_branch {
             (self.changed)(prefix, None);
         }
         Ok(joined)
     }
 }
 
-/// The stored part of a trie under a prefix, with so many leaves.
+/// Reads the stored subtrie under a prefix, which is known to have `leaves` leaves.
 pub(super) fn read_subtrie<V: Value>(
-    trie: &dyn Stored<V>,
+    trie: &dyn StoredTrie<V>,
     prefix: Nibbles,
     leaves: u64,
     hasher: &mut Hasher,
@@ -332,6 +351,7 @@ pub(super) fn read_subtrie<V: Value>(
     if leaves <= BUCKET_LEAVES {
         return Ok(Subtrie::of_bucket(&read_bucket(trie, &prefix)?, hasher));
     }
+
     let branch = read_branch(trie, &prefix)?;
     let mut children = branch.children();
     if children.len() > 1 {
@@ -355,6 +375,7 @@ fn merge<V: Value>(before: Vec<Leaf<V>>, changes: &[LeafChange<V>]) -> Vec<Leaf<
     let put = |after: &mut Vec<Leaf<V>>, (key, value): &LeafChange<V>| {
         after.extend(value.clone().map(|value| (*key, value)));
     };
+
     for leaf in before {
         while let Some(change) = changes.next_if(|(key, _)| *key < leaf.0) {
             put(&mut after, change);

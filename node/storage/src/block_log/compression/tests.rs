@@ -26,17 +26,17 @@ fn an_empty_block_shrinks_to_half() {
 
 #[test]
 fn a_record_that_claims_another_length_is_refused() {
-    let length = (PLAIN.len() - CLEAR_BYTES) as u32;
+    let length = (PLAIN.len() - PLAIN_PREFIX_BYTES) as u32;
     for claimed in [0, length - 1, length + 1, 2 << 20, u32::MAX] {
         let mut stored = COMPRESSED.to_vec();
-        stored[CLEAR_BYTES..][..4].copy_from_slice(&claimed.to_le_bytes());
+        stored[PLAIN_PREFIX_BYTES..][..4].copy_from_slice(&claimed.to_le_bytes());
         let read = BlockRecord::parse(stored);
         assert!(matches!(read, Err(RecordFault::Compression)), "{claimed}");
     }
 }
 
 #[test]
-fn what_would_grow_or_be_refused_stays_uncompressed() {
+fn a_record_that_would_grow_or_exceed_the_ratio_stays_uncompressed() {
     let noise = (0..100_u8).flat_map(|n| keccak256([n]).0);
     assert_eq!(compress(&Vec::from_iter(noise)), None);
     assert!(compress(&vec![0; FREE_BYTES]).is_some());
@@ -46,7 +46,7 @@ fn what_would_grow_or_be_refused_stays_uncompressed() {
 proptest! {
     /// The changes hit lengths, header and proof, so the hash is also masked where there is none.
     #[test]
-    fn any_record_comes_back(changes in vec(any::<(Index, u8)>(), 0..20), length in any::<Index>()) {
+    fn any_record_round_trips(changes in vec(any::<(Index, u8)>(), 0..20), length in any::<Index>()) {
         let mut record = PLAIN.to_vec();
         for (at, byte) in changes {
             *at.get_mut(&mut record[1..]) = byte;

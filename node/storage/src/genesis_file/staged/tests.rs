@@ -46,7 +46,7 @@ fn streamed(document: &Value) -> Result<TemplateFile, GenesisFileFault> {
 }
 
 #[test]
-fn a_staged_template_gives_the_genesis_that_it_gives_in_memory() {
+fn a_staged_template_gives_the_same_genesis_as_one_in_memory() {
     let directory = tempfile::tempdir().unwrap();
     let (directory, text) = (directory.path(), format!("{:#}", document()));
     let path = directory.join("chain.json");
@@ -79,7 +79,7 @@ fn a_staged_template_gives_the_genesis_that_it_gives_in_memory() {
 }
 
 #[test]
-fn other_accounts_are_a_difference_and_are_never_published() {
+fn staged_accounts_that_differ_from_the_genesis_are_reported_and_not_published() {
     let mut other = document();
     other["alloc"][A]["storage"]["0x1"] = "0x6".into();
     let (own, genesis) = (

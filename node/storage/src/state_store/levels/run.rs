@@ -1,4 +1,4 @@
-//! Encoded entries in one buffer: a checkpoint moves too many to allocate each.
+//! Encoded entries in one buffer, because a checkpoint moves too many to allocate each separately.
 
 use redb::{AccessGuard, Key, Value};
 
@@ -22,6 +22,7 @@ impl Run {
             .push([start, start + key.len(), self.buffer.len()]);
     }
 
+    /// Adds an entry that was read from a table.
     pub(super) fn push_stored<K: Key, V: Value>(
         &mut self,
         (key, value): &(AccessGuard<'_, K>, AccessGuard<'_, V>),

@@ -54,9 +54,10 @@ fn get(view: &LevelsView<&'static [u8; 32], u64>, key: &[u8; 32]) -> Option<u64>
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Keys are changed and removed, levels go in and out of use, and views are read after later commits.
+    /// Keys are changed and removed, levels go in and out of use, and views are read after later
+    /// commits.
     #[test]
-    fn every_view_answers_as_a_map_does(
+    fn every_view_matches_an_in_memory_map(
         commits in vec((0..8_usize, vec((0..400_u64, prop_oneof![Just(TOMBSTONE), 0..1_000_u64]), 0..60)), 1..20),
     ) {
         const CAPACITIES: Capacities = [3, 10, 30, 90];

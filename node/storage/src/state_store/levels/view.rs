@@ -14,8 +14,8 @@ type StoredEntry<K, V> = (AccessGuard<'static, K>, AccessGuard<'static, V>);
 /// The levels that have entries at one checkpoint, the newest first.
 pub(in crate::state_store) struct LevelsView<K: Key + 'static, V: Value + 'static> {
     levels: Vec<ReadOnlyTable<K, V>>,
-    /// A key counts once for each level that has it.
-    pub(in crate::state_store) entries: u64,
+    /// The number of entries in all levels. A key counts once for each level that has it.
+    pub(in crate::state_store) entry_count: u64,
 }
 
 impl<K: Key, V: Value> LevelsView<K, V> {
@@ -23,15 +23,19 @@ impl<K: Key, V: Value> LevelsView<K, V> {
         read: &ReadTransaction,
         definitions: &Levels<K, V>,
     ) -> Result<Self, redb::Error> {
-        let (mut levels, mut entries) = (Vec::new(), 0);
+        let mut levels = Vec::new();
+        let mut entry_count = 0;
         for definition in definitions {
             let table = read.open_table(*definition)?;
-            entries += table.len()?;
+            entry_count += table.len()?;
             if !table.is_empty()? {
                 levels.push(table);
             }
         }
-        Ok(Self { levels, entries })
+        Ok(Self {
+            levels,
+            entry_count,
+        })
     }
 
     /// Returns the newest value of a key.
@@ -60,12 +64,14 @@ impl<K: Key, V: Value> LevelsView<K, V> {
     }
 }
 
-/// Iterates over a range in ascending order. Holds the next entry and the rest of each level that has one.
+/// Iterates over a range in ascending order. For each level that is not exhausted, newest first, it
+/// holds the next entry and an iterator over the rest.
 pub(in crate::state_store) struct MergedRange<K: Key + 'static, V: Value + 'static>(
     Vec<(StoredEntry<K, V>, Range<'static, K, V>)>,
 );
 
 impl<K: Key, V: Value> MergedRange<K, V> {
+    /// Takes the next entry of a level, and removes the level if that was its last entry.
     fn advance(&mut self, level: usize) -> Result<StoredEntry<K, V>, StorageError> {
         let (next, rest) = &mut self.0[level];
         Ok(match rest.next().transpose()? {
@@ -74,6 +80,7 @@ impl<K: Key, V: Value> MergedRange<K, V> {
         })
     }
 
+    /// Compares the next keys of two levels.
     fn compare(&self, levels: [usize; 2]) -> Ordering {
         let [a, b] = levels.map(|level| {
             let ((key, _), _) = &self.0[level];
@@ -82,13 +89,18 @@ impl<K: Key, V: Value> MergedRange<K, V> {
         K::compare(K::as_bytes(&a).as_ref(), K::as_bytes(&b).as_ref())
     }
 
+    /// Takes the newest entry with the lowest key, and skips older entries with that key.
     fn take_lowest(&mut self) -> Result<StoredEntry<K, V>, StorageError> {
-        let (mut lowest, mut level) = (0, 1);
+        let mut lowest = 0;
+        let mut level = 1;
         while level < self.0.len() {
             match self.compare([level, lowest]) {
-                Ordering::Less => (lowest, level) = (level, level + 1),
+                Ordering::Less => {
+                    lowest = level;
+                    level += 1;
+                }
                 Ordering::Greater => level += 1,
-                // A newer level hides it.
+                // The newer level `lowest` has the same key, which hides this level's entry.
                 Ordering::Equal => drop(self.advance(level)?),
             }
         }
