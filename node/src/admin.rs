@@ -1,5 +1,7 @@
-//! The node's own read-only HTTP: `/livez`, `/readyz`, `/metrics`, `/status`. With `READ_TOKEN_FILE` the last two need that
-//! token. `/docs` describes them.
+//! The node's read-only HTTP API: `/livez`, `/readyz`, `/metrics` and `/status`.
+//!
+//! If `READ_TOKEN_FILE` is set, `/metrics` and `/status` require the token in that file. `/docs`
+//! describes the routes.
 
 mod reference;
 
@@ -26,10 +28,10 @@ use axum::{
 use serde::Serialize;
 use tokio::{runtime::Handle, sync::watch};
 
-/// Connections for probes and metrics, each for one request.
+/// The maximum number of connections for probes and metrics. Each is used for one request.
 const MAX_CONNECTIONS: usize = 32;
-/// Time for the head of a probe, for idling after it, and for taking nothing of its answer: a probe gives
-/// up earlier.
+/// How long a client may take to send its request head, stay idle afterwards, or read nothing of
+/// the response. A real probe gives up sooner.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Readiness of the node: starting, ready or stopping.
@@ -46,55 +48,59 @@ pub enum Readiness {
 impl Readiness {
     /// Returns whether the chain is known to have blocks that the node lacks.
     pub(crate) fn lacks_blocks(&self) -> bool {
-        matches!(self, Self::Starting(why) if why.lacks_blocks())
+        matches!(self, Self::Starting(reason) if reason.lacks_blocks())
     }
 
-    /// Returns why the node is not ready.
+    /// Returns why the node is not ready, or `None` if it is ready.
     pub(crate) fn obstacle(&self) -> Option<Unready> {
         match self {
-            Self::Starting(why) => Some(why.clone()),
+            Self::Starting(reason) => Some(reason.clone()),
             Self::Ready => None,
             Self::Stopping => Some(Unready::Stopping),
         }
     }
 
-    /// Whether the node has the newest blocks and reaches a quorum.
+    /// Returns whether the node has the newest blocks and reaches a quorum.
     pub(crate) fn has_caught_up(&self) -> bool {
         matches!(self, Self::Ready | Self::Starting(Unready::SyncingPool))
     }
 }
 
-/// Answers about the node; `None` while it starts.
+/// Returns the node's status, or `None` while the node starts.
 pub type StatusSource = Arc<dyn Fn() -> Option<NodeSelfStatus> + Send + Sync>;
-/// Writes the metrics in Prometheus' text form.
+/// Returns the metrics in Prometheus' text format.
 pub type MetricsSource = Arc<dyn Fn() -> String + Send + Sync>;
 
 #[derive(Clone)]
-struct Admin {
+struct AdminState {
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
     republishing: Option<Republishing>,
-    /// The runtime that carries votes.
-    runtime: Handle,
+    /// The runtime that sends and receives votes. `/livez` checks that it still runs tasks.
+    main_runtime: Handle,
 }
 
-/// The server of [`router`]: few connections, of which silent ones make room for new ones.
+/// Returns the server for [`router`]. It allows few connections, and closes silent ones to make
+/// room for new ones.
 pub fn server() -> HttpServer {
-    let total = share_of_open_files(8, 4..=MAX_CONNECTIONS);
+    let max_connections = share_of_open_files(8, 4..=MAX_CONNECTIONS);
     HttpServer {
         name: "the node's HTTP server",
-        connections: Connections::new(ConnectionLimits::total(total)),
+        connections: Connections::new(ConnectionLimits::total(max_connections)),
         head_timeout: PROBE_TIMEOUT,
         write_timeout: PROBE_TIMEOUT,
     }
 }
 
-/// The routes. `read_token` is what readers of metrics and status must show; `None`: anybody may read. `/livez` answers
-/// while the caller's runtime runs tasks, wherever the routes are served.
+/// Returns the routes. `/metrics` and `/status` require `read_token`, or are public if it is
+/// `None`.
+///
+/// `/livez` answers only while the caller's runtime runs tasks, even if another runtime serves the
+/// routes.
 ///
 /// # Panics
-/// Outside a runtime.
+/// If called outside a Tokio runtime.
 pub fn router(
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
@@ -106,68 +112,71 @@ pub fn router(
     Router::new()
         .route("/metrics", get(metrics_text))
         .route("/status", get(node_status))
-        .route_layer(from_fn_with_state((read_token, refusals), readers_only))
+        .route_layer(from_fn_with_state((read_token, refusals), authorize_reader))
         .route("/livez", get(livez))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .route("/docs", get(reference::page))
         .route("/openapi.json", get(reference::document))
-        .with_state(Admin {
+        .with_state(AdminState {
             readiness,
             status,
             metrics,
             republishing,
-            runtime: Handle::current(),
+            main_runtime: Handle::current(),
         })
 }
 
-/// Whether a browser sent the request for a page with a name on the internet, which leads here (see [`host_names`]).
+/// Returns whether a browser sent the request for a web page whose public host name resolves to
+/// this node, as in DNS rebinding. See [`host_names`].
 fn is_for_foreign_page(headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).map(HeaderValue::to_str);
     let name = host.and_then(|host| host_names::name_in(host.ok()?));
     host_names::is_of_browser(headers) && name.is_none_or(|name| !host_names::is_local(&name))
 }
 
-/// Refuses requests that do not show the token, and those for pages of others.
-async fn readers_only(
+/// Refuses requests that lack the read token, and requests from foreign web pages.
+async fn authorize_reader(
     State((token, refusals)): State<(Option<TokenFile>, Refusals)>,
     request: Request,
     next: Next,
 ) -> Response {
     if is_for_foreign_page(request.headers()) {
         let text = "browsers must use an IP address or a local host name";
-        let why = Notice::new("foreign_host", text);
-        return problem(StatusCode::MISDIRECTED_REQUEST, why);
+        let notice = Notice::new("foreign_host", text);
+        return problem(StatusCode::MISDIRECTED_REQUEST, notice);
     }
+
     if token.is_none_or(|token| token.is_shown(request.headers())) {
         return next.run(request).await;
     }
-    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
-    let why = Notice::new("read_token", text);
-    let address = request.extensions().get().map(Connection::address);
-    refusals.note(&why.code, Requester::at(address));
 
-    let mut refused = problem(StatusCode::UNAUTHORIZED, why);
+    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
+    let notice = Notice::new("read_token", text);
+    let address = request.extensions().get().map(Connection::address);
+    refusals.note(&notice.code, Requester::at(address));
+
+    let mut response = problem(StatusCode::UNAUTHORIZED, notice);
     let scheme = HeaderValue::from_static("Bearer");
-    refused
+    response
         .headers_mut()
         .insert(header::WWW_AUTHENTICATE, scheme);
-    refused
+    response
 }
 
-fn unavailable(why: Notice) -> Response {
-    problem(StatusCode::SERVICE_UNAVAILABLE, why)
+fn unavailable(notice: Notice) -> Response {
+    problem(StatusCode::SERVICE_UNAVAILABLE, notice)
 }
 
-/// Returns a refusal with its reason (RFC 9457).
-pub(crate) fn problem(status: StatusCode, why: Notice) -> Response {
+/// Returns an error response with problem details (RFC 9457).
+pub(crate) fn problem(status: StatusCode, notice: Notice) -> Response {
     let problem = Problem {
         type_uri: "about:blank".into(),
         title: status.canonical_reason().unwrap_or("Error").into(),
         status: status.as_u16(),
-        code: why.code,
-        data: why.data,
-        detail: why.message,
+        code: notice.code,
+        data: notice.data,
+        detail: notice.message,
         signed_stop_order: None,
     };
     (
@@ -180,15 +189,16 @@ pub(crate) fn problem(status: StatusCode, why: Notice) -> Response {
 
 /// Liveness probe
 #[utoipa::path(get, path = "/livez", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
-async fn livez(State(admin): State<Admin>) -> &'static str {
-    // A node whose runtime hangs does not answer. An error means that the process is exiting.
-    let _ = admin.runtime.spawn(async {}).await;
+async fn livez(State(admin): State<AdminState>) -> &'static str {
+    // Wait for an empty task, so that the probe gets no answer if the main runtime hangs. An error
+    // means that the process is exiting.
+    let _ = admin.main_runtime.spawn(async {}).await;
     "ok\n"
 }
 
 /// Liveness probe (same as `/livez`)
 #[utoipa::path(get, path = "/healthz", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
-async fn healthz(admin: State<Admin>) -> &'static str {
+async fn healthz(admin: State<AdminState>) -> &'static str {
     livez(admin).await
 }
 
@@ -200,10 +210,10 @@ async fn healthz(admin: State<Admin>) -> &'static str {
         (status = 503, body = Problem, description = "why the node is not ready"),
     )
 )]
-async fn readyz(State(admin): State<Admin>) -> Response {
+async fn readyz(State(admin): State<AdminState>) -> Response {
     match admin.readiness.borrow().obstacle() {
         None => "ok\n".into_response(),
-        Some(why) => unavailable((&why).into()),
+        Some(reason) => unavailable((&reason).into()),
     }
 }
 
@@ -215,12 +225,13 @@ async fn readyz(State(admin): State<Admin>) -> Response {
         (status = 401, body = Problem, description = "a read token is needed"),
     )
 )]
-async fn metrics_text(State(admin): State<Admin>) -> Response {
+async fn metrics_text(State(admin): State<AdminState>) -> Response {
     let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, content_type)], (admin.metrics)()).into_response()
 }
 
-/// The body of `/status`. The warning is about this process, so it is not in [`NodeSelfStatus`], which gateways pass on.
+/// The body of `/status`. The `republishing` warning concerns only this process, so it is kept out
+/// of [`NodeSelfStatus`], which gateways pass on.
 #[derive(Serialize)]
 struct StatusBody {
     #[serde(flatten)]
@@ -240,7 +251,7 @@ struct StatusBody {
         (status = 503, body = Problem, description = "the node is starting"),
     )
 )]
-async fn node_status(State(admin): State<Admin>) -> Response {
+async fn node_status(State(admin): State<AdminState>) -> Response {
     match (admin.status)() {
         Some(status) => {
             let republishing = admin.republishing.as_ref().map(ToString::to_string);
@@ -251,7 +262,7 @@ async fn node_status(State(admin): State<Admin>) -> Response {
             .into_response()
         }
         None => match admin.readiness.borrow().clone() {
-            Readiness::Starting(why) => unavailable((&why).into()),
+            Readiness::Starting(reason) => unavailable((&reason).into()),
             _ => unavailable(Notice::new("not_started", "not started")),
         },
     }

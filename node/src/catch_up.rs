@@ -1,4 +1,4 @@
-//! What a node that is behind does, and how long it will take.
+//! Reports which step of catching up a node is in, and estimates how long the step will take.
 
 use std::time::Instant;
 
@@ -7,32 +7,32 @@ use axolotl_engine::sync::SyncStatus;
 use axolotl_ledger::snapshot::Progress;
 use parking_lot::Mutex;
 
-/// Least progress from which the time left is estimated, of 1.
-const LEAST_SHARE: f64 = 0.01;
+/// The fraction of a step that must be done before the remaining time is estimated.
+const MIN_PROGRESS_FOR_ESTIMATE: f64 = 0.01;
 
 /// The steps in which a node catches up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CatchUpStep {
-    State,
-    Blocks,
-    History,
+    StateSync,
+    BlockSync,
+    Backfill,
 }
 
-/// The pace of the step under way.
+/// Measures the pace of the current catch-up step.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(Mutex<Option<Begun>>);
+pub(crate) struct Pace(Mutex<Option<StepStart>>);
 
-/// Where a step began.
+/// The start of a step, from which its pace is measured.
 #[derive(Clone, Copy, Debug)]
-struct Begun {
+struct StepStart {
     step: CatchUpStep,
-    at: Instant,
-    /// What was left then, in the unit of the step.
-    left: f64,
+    started_at: Instant,
+    /// The work that remained at the start: a fraction of the state, or a number of blocks.
+    remaining_work: f64,
 }
 
 impl Pace {
-    /// Returns the step under way, if one is, from what is known now.
+    /// Returns the current step and its progress, or `None` if the node is not catching up.
     pub(crate) fn step(
         &self,
         now: Instant,
@@ -46,46 +46,69 @@ impl Pace {
             return Some(CatchUpProgress::State {
                 accounts: copied.accounts,
                 percent: (100.0 * share) as u8,
-                seconds_left: self.left_s(now, CatchUpStep::State, 1.0 - share),
+                seconds_left: self.estimate_seconds_left(now, CatchUpStep::StateSync, 1.0 - share),
             });
         }
-        let (behind, missing) = (
-            sync.highest_peer_height.0.saturating_sub(head.0),
-            oldest.0.saturating_sub(origin.first_block().0),
-        );
-        if sync.is_syncing && behind > 0 {
+
+        let blocks_behind = sync.highest_peer_height.0.saturating_sub(head.0);
+        if sync.is_syncing && blocks_behind > 0 {
             return Some(CatchUpProgress::Blocks {
                 height: head,
                 target: sync.highest_peer_height,
-                seconds_left: self.left_s(now, CatchUpStep::Blocks, behind as f64),
+                seconds_left: self.estimate_seconds_left(
+                    now,
+                    CatchUpStep::BlockSync,
+                    blocks_behind as f64,
+                ),
             });
         }
-        if missing > 0 && head > origin.height() {
+
+        let missing_old_blocks = oldest.0.saturating_sub(origin.first_block().0);
+        if missing_old_blocks > 0 && head > origin.height() {
             return Some(CatchUpProgress::History {
                 oldest_block: oldest,
                 origin,
-                seconds_left: self.left_s(now, CatchUpStep::History, missing as f64),
+                seconds_left: self.estimate_seconds_left(
+                    now,
+                    CatchUpStep::Backfill,
+                    missing_old_blocks as f64,
+                ),
             });
         }
+
         *self.0.lock() = None;
         None
     }
 
-    /// Estimates the time left, seconds, from how much was left when the step began.
-    fn left_s(&self, now: Instant, step: CatchUpStep, left: f64) -> Option<u64> {
-        let mut begun = self.0.lock();
-        let known = begun.filter(|begun| begun.step == step && begun.left >= left);
-        let Some(known) = known else {
-            *begun = Some(Begun {
+    /// Estimates the remaining time of `step` from its average pace. Returns `None` until the step
+    /// has made enough progress.
+    fn estimate_seconds_left(
+        &self,
+        now: Instant,
+        step: CatchUpStep,
+        remaining_work: f64,
+    ) -> Option<u64> {
+        let mut recorded_start = self.0.lock();
+
+        // Measure from here if this is another step, or if more work remains than at the start.
+        let usable_start = recorded_start
+            .filter(|start| start.step == step && start.remaining_work >= remaining_work);
+        let Some(start) = usable_start else {
+            *recorded_start = Some(StepStart {
                 step,
-                at: now,
-                left,
+                started_at: now,
+                remaining_work,
             });
             return None;
         };
-        let done = known.left - left;
-        let passed = now.saturating_duration_since(known.at).as_secs_f64();
-        (done > LEAST_SHARE * known.left).then(|| (passed * left / done).ceil() as u64)
+
+        let completed_work = start.remaining_work - remaining_work;
+        let elapsed_seconds = now
+            .saturating_duration_since(start.started_at)
+            .as_secs_f64();
+        let has_enough_progress = completed_work > MIN_PROGRESS_FOR_ESTIMATE * start.remaining_work;
+        has_enough_progress
+            .then(|| (elapsed_seconds * remaining_work / completed_work).ceil() as u64)
     }
 }
 

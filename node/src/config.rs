@@ -44,7 +44,7 @@ pub use traces::TraceSettings;
 
 use history::{BlocksKept, StateKept};
 
-/// Bounds of intervals and timeouts.
+/// The range of values that interval and timeout settings accept.
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
 const FOLLOWER_LABEL: &str = "follower";
 const SYNC_MODES: [(&str, SyncMode); 3] = [
@@ -205,12 +205,12 @@ pub struct NodeArgs {
     log: String,
 }
 
-/// Address of the registry and how to be admitted.
+/// How the node reaches the registry and is admitted by it.
 #[derive(Clone, Debug)]
 pub struct RegistrySettings {
     /// Base URL without a trailing slash.
     pub url: String,
-    /// The settings file that has `url`, unless a flag or variable outranks it.
+    /// The settings file that sets `url`, unless a flag or environment variable overrides it.
     pub file_with_url: Option<PathBuf>,
     /// Whether to ask for addresses of admitted nodes.
     pub auto_discover: bool,
@@ -225,17 +225,17 @@ pub struct RegistrySettings {
 pub struct Config {
     /// The label that the node requests.
     pub node_id: Option<NodeId>,
-    /// Whether to be first in the genesis.
+    /// Whether the node asks to be the first validator in the genesis, and so the initial leader.
     pub is_leader: bool,
     /// Listen address of libp2p.
     pub p2p: SocketAddr,
     /// Listen address of the read-only HTTP server.
     pub http: SocketAddr,
-    /// Token that readers of metrics and status must show, if they must show one.
+    /// The token that `/metrics` and `/status` require, if any.
     pub read_token: Option<TokenFile>,
     /// File with the password of the node's key, if it has one.
     pub key_password_file: Option<PathBuf>,
-    /// File for the reason of an end that is final.
+    /// File to which the node writes the reason for a failure that rules out a restart.
     pub end_message_file: Option<PathBuf>,
     /// Exit code when the disk is full.
     pub disk_full_exit_code: NonZeroU8,
@@ -243,11 +243,11 @@ pub struct Config {
     pub rpc: SocketAddr,
     /// Web pages that may use JSON-RPC.
     pub rpc_origins: Origins,
-    /// Bounds of JSON-RPC.
+    /// Limits of the JSON-RPC server.
     pub rpc_limits: RpcLimits,
     /// Who may call JSON-RPC, and which methods.
     pub rpc_access: RpcAccess,
-    /// Certificate of JSON-RPC, if it is called by https.
+    /// The TLS certificate, if JSON-RPC is served over HTTPS.
     pub rpc_tls: Option<ServerTls>,
     /// Host under which others reach the node.
     pub advertise_host: String,
@@ -259,17 +259,17 @@ pub struct Config {
     pub registry: Option<RegistrySettings>,
     /// The upstreams, if this node is a follower.
     pub follow: Option<FollowSettings>,
-    /// Whether followers may sync from this node; `None`: if the chain is for development.
+    /// Whether followers may sync from this node. `None` allows it only on a development chain.
     pub serves_followers: Option<bool>,
     /// Peers to dial at start.
     pub bootstrap_peers: Vec<String>,
     /// Genesis document.
     pub genesis_file: Option<PathBuf>,
-    /// Hash of the only genesis that is taken, if it is pinned.
+    /// The hash that the genesis must have, if it is pinned.
     pub genesis_hash: Option<Hash>,
-    /// Peers let in beside members and registered nodes.
+    /// Peers that are admitted in addition to members and registered nodes.
     pub allow_peers: Vec<PublicKey>,
-    /// Role asked for.
+    /// The role that the node requests.
     pub role: Role,
     /// Data directory.
     pub data_dir: PathBuf,
@@ -277,32 +277,32 @@ pub struct Config {
     pub consensus_timeout: Duration,
     /// Time between two checks of all blocks and the state store.
     pub scrub_interval: Duration,
-    /// Most old blocks per second that are backfilled.
+    /// Maximum number of old blocks that are backfilled per second.
     pub backfill_rate: Option<NonZeroU32>,
     /// How a node that is far behind catches up.
     pub sync: SyncMode,
-    /// A block that is known to be of the chain.
+    /// A block that is known to belong to the chain.
     pub trusted_block: Option<TrustedBlock>,
     /// Which blocks are kept.
     pub retention: Retention,
     /// Which old state and indexes are kept.
     pub lookups: Lookups,
-    /// Memory that the node plans for, bytes.
+    /// Memory that the node plans for, in bytes.
     pub memory_budget: u64,
-    /// Most transactions in the pool; `None` follows the gas limit.
+    /// Maximum number of transactions in the pool. With `None`, it depends on the gas limit.
     pub mempool_max_transactions: Option<usize>,
-    /// Most transactions of one sender in the pool.
+    /// Maximum number of transactions of one sender in the pool.
     pub mempool_max_per_sender: usize,
     /// Where traces go, if anywhere.
     pub traces: Option<TraceSettings>,
-    /// Form of log lines.
+    /// Format of log lines.
     pub log_format: LogFormat,
     /// Log filter.
     pub log: String,
 }
 
 impl Config {
-    /// Returns the warning of a follower that passes a private chain on without a token.
+    /// Returns a warning if this node is a follower that serves a private chain without a token.
     pub(crate) fn republishing(&self) -> Option<Republishing> {
         let follow = self.follow.as_ref()?;
         follow.republishing(self.rpc.ip(), &self.rpc_access)
@@ -310,7 +310,8 @@ impl Config {
 }
 
 impl NodeArgs {
-    /// Checks that the node has a label and a genesis, from the registry or else of its own. Returns the genesis file to read.
+    /// Checks that the node has a label and a genesis, or a source for them. Returns the genesis
+    /// file to read, if any.
     fn check_identity(&self, faults: &mut Faults) -> Option<PathBuf> {
         let has_genesis = DataDir::has_genesis_in(&self.data_dir);
         // The data directory keeps the genesis, so the file may be gone by the next start.
@@ -318,6 +319,7 @@ impl NodeArgs {
             .genesis_file
             .clone()
             .filter(|file| file.exists() || !has_genesis);
+
         if self.follow.is_follower() {
             self.check_follower(file.is_some() || has_genesis, faults);
         } else if self.registry_url.is_none() {
@@ -331,9 +333,10 @@ impl NodeArgs {
                 faults.conflict(&["REGISTRY_URL", "FOLLOW"], "GENESIS_FILE is not set, and neither is REGISTRY_URL: the node would have no genesis");
             }
         }
+
         if let Some(hash) = self.genesis_hash {
             faults.load("DATA_DIR", Some(&self.data_dir), |directory| {
-                checks::kept_genesis_is(directory, hash)
+                checks::stored_genesis(directory, hash)
             });
         }
         faults.load("GENESIS_FILE", file.as_deref(), |file| {
@@ -342,7 +345,8 @@ impl NodeArgs {
         file
     }
 
-    /// Checks that a follower can tell its chain from any other, and has no setting of a peer.
+    /// Checks that a follower can tell its chain from any other, and has no setting that applies
+    /// only to peers.
     fn check_follower(&self, has_genesis: bool, faults: &mut Faults) {
         if !has_genesis && self.genesis_hash.is_none() && self.trusted_block.is_none() {
             faults.conflict(
@@ -351,7 +355,8 @@ impl NodeArgs {
                  `axolotl genesis show genesis.json`",
             );
         }
-        for (name, is_set, remedy) in [
+
+        let peer_only_settings = [
             (
                 "REGISTRY_URL",
                 self.registry_url.is_some(),
@@ -367,7 +372,8 @@ impl NodeArgs {
                 self.data_budget.is_some(),
                 "a budget needs the registry's permits, so use HISTORY_BLOCKS",
             ),
-        ] {
+        ];
+        for (name, is_set, remedy) in peer_only_settings {
             if is_set {
                 faults.conflict(
                     &["FOLLOW", name],
@@ -403,20 +409,29 @@ impl Service for NodeArgs {
             faults.add(fault);
         }
         let genesis_file = self.check_identity(faults);
-        let (bind, state_history) = (
-            self.bind_addr,
-            self.state_history.map(|StateKept(kept)| kept),
-        );
+
+        let bind = self.bind_addr;
+        let state_history = self.state_history.map(|StateKept(kept)| kept);
         let is_follower = self.follow.is_follower();
-        // Only the hashes of all blocks below a trusted one prove a genesis that came from an upstream.
-        let is_unproven = is_follower
+
+        // A genesis that comes from an upstream and is not pinned is proven only by the hashes of
+        // all blocks up to the trusted one. Such a follower must not skip blocks by state sync.
+        let is_genesis_unproven = is_follower
             && self.trusted_block.is_some()
             && self.genesis_hash.is_none()
             && genesis_file.is_none();
+        let sync = match (self.sync, state_history, self.history_blocks.0) {
+            _ if is_genesis_unproven => SyncMode::Full,
+            // State sync would leave an archive node without the earlier states.
+            (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,
+            (mode, ..) => mode,
+        };
+
         let default_label =
             || is_follower.then(|| FOLLOWER_LABEL.parse().expect("it is a valid label"));
         let advertised_hosts = self.advertise_addr.unwrap_or_default();
         let mut advertised_hosts = advertised_hosts.split_terminator(',').map(str::to_owned);
+
         Some(Config {
             serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
             follow: self.follow.settings(sources, faults),
@@ -462,12 +477,7 @@ impl Service for NodeArgs {
             consensus_timeout: self.consensus_timeout,
             scrub_interval: self.scrub_interval,
             backfill_rate: self.backfill_rate,
-            sync: match (self.sync, state_history, self.history_blocks.0) {
-                _ if is_unproven => SyncMode::Full,
-                // State sync would leave an archive without the earlier states.
-                (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,
-                (mode, ..) => mode,
-            },
+            sync,
             trusted_block: self.trusted_block,
             retention: Retention::of(self.history_blocks, self.data_budget, state_history),
             lookups: Lookups {
@@ -486,7 +496,7 @@ impl Service for NodeArgs {
     }
 }
 
-/// The name of this machine, which is a container's name inside its network.
+/// Returns this machine's host name. In a container, that is the container's name on its network.
 fn host_name() -> String {
     rustix::system::uname()
         .nodename()

@@ -1,4 +1,5 @@
-//! A follower: the usual node, whose blocks come from upstreams over JSON-RPC instead of from peers (decision 85).
+//! A follower: an ordinary node whose blocks come from upstreams over JSON-RPC, instead of from
+//! peers (decision 85).
 //!
 //! ```text
 //! primary upstream ──long poll: head, timeline, new blocks──▶ applier (verifies, executes)
@@ -6,8 +7,9 @@
 //! clients ──▶ the gateway's code (front) ──▶ JSON-RPC ──transactions──▶ primary upstream, or the next
 //! ```
 //!
-//! An upstream is believed in nothing that ends up in the chain. [`roster`] decides which one is the primary, and which ones are
-//! shunned; [`timeline`] finds out whether the chain has left this node's blocks.
+//! Upstreams are not trusted: everything that ends up in the chain is verified. [`roster`] decides
+//! which upstream is the primary, and which ones are banned for a while. [`timeline`] detects that
+//! the chain has continued without this node's newest blocks.
 
 mod endpoint;
 mod forward;
@@ -43,48 +45,51 @@ use crate::config::FollowSettings;
 /// One upstream.
 struct Upstream {
     endpoint: Endpoint,
-    /// Interrupts its task when it becomes the primary, or is shunned.
-    changed: Notify,
+    /// Interrupts the upstream's polling task when the upstream becomes the primary, or is banned.
+    standing_changed: Notify,
 }
 
 /// The upstreams of a follower, and what is known of them.
 pub(crate) struct Follower {
     upstreams: Vec<Upstream>,
     roster: Mutex<Roster>,
-    /// The clock of the roster.
-    started: Instant,
+    /// The instant from which the roster's times are counted.
+    started_at: Instant,
     pub(crate) abandonment: Abandonment,
-    trusted: Option<TrustedBlock>,
+    trusted_block: Option<TrustedBlock>,
 }
 
 impl Follower {
     pub(crate) fn new(
         settings: &FollowSettings,
-        trusted: Option<TrustedBlock>,
+        trusted_block: Option<TrustedBlock>,
         data: &DataDir,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
         if let Some(token) = settings.token.clone() {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(token.follow()));
         }
-        let name = data.key().public().peer_id();
-        let upstreams = Endpoint::all(settings, &name)?
+
+        let peer_id = data.key().public().peer_id();
+        let upstreams = Endpoint::all(settings, &peer_id)?
             .into_iter()
             .map(|endpoint| Upstream {
                 endpoint,
-                changed: Notify::new(),
+                standing_changed: Notify::new(),
             });
+
         Ok(Arc::new(Self {
             upstreams: upstreams.collect(),
             roster: Mutex::new(Roster::new(settings.upstreams.len())),
-            started: Instant::now(),
+            started_at: Instant::now(),
             abandonment: Abandonment::open(data)?,
-            trusted,
+            trusted_block,
         }))
     }
 
+    /// Returns the time on the roster's clock.
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.started_at.elapsed()
     }
 
     /// Returns how many upstreams answer properly.

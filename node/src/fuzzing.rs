@@ -1,16 +1,17 @@
-//! The decoders of what an upstream sends, for the list of all decoders in `tests/decoders`; nothing else uses them.
+//! The decoders of an upstream's responses, exposed only for the fuzz tests in `tests/decoders`.
 
 use axolotl_service::url_secrets::Secrets;
 
 use crate::follow::response;
 
-/// The key in the URL of the pretended upstream.
+/// The secret key in the URL of the simulated upstream.
 const URL_KEY: &str = "key-of-the-follower";
 
-/// Reads a body as the response to each kind of request. Returns it unless all readers refuse it.
+/// Decodes `body` as the response to each kind of request. Returns the body if any decoder accepts
+/// it.
 ///
 /// # Panics
-/// When an error that would be shown has the key or a control character.
+/// If an error that would be shown contains the key or a control character.
 pub fn upstream_response(body: &[u8]) -> Option<Vec<u8>> {
     let secrets = Secrets::of(&format!("https://upstream/{URL_KEY}").parse().ok()?);
 
@@ -23,11 +24,11 @@ pub fn upstream_response(body: &[u8]) -> Option<Vec<u8>> {
         );
     }
 
-    let are_read = [
+    let accepted_by_decoder = [
         refusal.is_some(),
         response::sync_answer(body, &secrets).is_ok(),
         response::relayed(body, 1, &secrets).is_ok(),
         response::relayed(body, 2, &secrets).is_ok(),
     ];
-    are_read.contains(&true).then(|| body.to_vec())
+    accepted_by_decoder.contains(&true).then(|| body.to_vec())
 }

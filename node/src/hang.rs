@@ -13,13 +13,12 @@ use tokio::task::spawn_blocking;
 
 use crate::{node::Node, ticks};
 
-/// Runs until it is dropped.
+/// Probes the node periodically, and tells the engine whether it is hung. Runs until dropped.
 pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
-    let (mut detector, mut tick) = (
-        HangDetector::default(),
-        ticks::every(HangDetector::INTERVAL),
-    );
-    let mut note = |has_responded| {
+    let mut detector = HangDetector::default();
+    let mut tick = ticks::every(HangDetector::INTERVAL);
+
+    let mut record_check = |has_responded| {
         let was_hung = detector.is_hung();
         detector.check(has_responded);
         node.engine.set_hung(detector.is_hung());
@@ -31,25 +30,34 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
             _ => {}
         }
     };
-    // A busy engine on a slow disk may vote for long without yielding to a ping.
+
+    // A busy engine on a slow disk may keep voting for a long time without answering a ping, so a
+    // new height or a new vote of its own also counts as a response.
     let position = || {
-        let own = node
+        let own_vote = node
             .engine
             .vote_arrivals()
             .votes
             .into_iter()
             .find(|vote| vote.validator == node.key);
         let height = node.engine.status().borrow().height;
-        (height, own.map(|vote| vote.last_seen_at))
+        (height, own_vote.map(|vote| vote.last_seen_at))
     };
+
     loop {
         tick.tick().await;
-        let (mut probing, mut last) = (pin!(probe(&node)), position());
+        let mut probing = pin!(probe(&node));
+        let mut last_position = position();
+
         loop {
             tokio::select! {
                 biased;
-                () = &mut probing => break note(true),
-                _ = tick.tick() => note(std::mem::replace(&mut last, position()) != last),
+                () = &mut probing => break record_check(true),
+                _ = tick.tick() => {
+                    let current_position = position();
+                    record_check(current_position != last_position);
+                    last_position = current_position;
+                }
             }
         }
     }
@@ -58,17 +66,21 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
 /// Returns once the consensus thread and the disk have responded.
 async fn probe(node: &Node) {
     node.engine.ping().await;
-    // That thread is idle while the worker waits for the disk. The worker gets no ping: it may execute a block for long.
+
+    // The consensus thread is idle while the worker waits for the disk, so the ping misses a hung
+    // disk. The worker gets no ping, because it may execute a block for a long time. Instead, test
+    // the disk directly when a block is late.
     let work_since = node.engine.status().borrow().work_pending_since;
-    if work_since.is_some_and(|since| since.elapsed() > node.block_pause() + HangDetector::INTERVAL)
-        || node.progress.borrow().is_overdue
-    {
+    let is_work_overdue = work_since
+        .is_some_and(|since| since.elapsed() > node.block_pause() + HangDetector::INTERVAL);
+    if is_work_overdue || node.progress.borrow().is_overdue {
         let path = node.data.path().join("probe.tmp");
-        // An error is a response too.
+        // Ignore the result: a disk that returns an error is not hung.
         drop(spawn_blocking(move || write_through(&path)).await);
     }
 }
 
+/// Writes one byte to a temporary file, and waits until the disk has stored it.
 fn write_through(path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     fs::remove_file(path)?;

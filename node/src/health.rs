@@ -1,4 +1,5 @@
-//! Gathers what a node knows of itself and its chain, and has [the catalogue](axolotl_common::health::node) judge it.
+//! Gathers what a node knows of itself and its chain, from which
+//! [the catalogue of conditions](axolotl_common::health::node) derives the node's health.
 //!
 //! This verifies approvals and asks the file system, so it runs for readers of `/status` and
 //! `/metrics`, and not for heartbeats or a gateway's probes.
@@ -26,9 +27,9 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Health {
     pub(crate) node: Arc<Node>,
-    /// Readiness as `/readyz` reports it, which leaves out a mere moment without readiness.
+    /// Readiness as `/readyz` reports it, which ignores brief lapses.
     pub(crate) readiness: watch::Receiver<Readiness>,
-    /// The news from the registry, if the node has one.
+    /// What the registry last reported, if the node has a registry.
     pub(crate) registry: Option<RegistryOutlook>,
 }
 
@@ -49,19 +50,25 @@ fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
     let head = node.chain.head();
     let set = &head.validators;
     let unready = health.readiness.borrow().obstacle();
-    let outlook = health.registry.as_ref().map(RegistryOutlook::latest);
-    let outlook = outlook.unwrap_or_default();
+    let outlook = health
+        .registry
+        .as_ref()
+        .map(RegistryOutlook::latest)
+        .unwrap_or_default();
 
     let signers = head.certificate.iter().flat_map(|proof| &proof.signatures);
-    let witness = Witness {
+    let evidence = VoteEvidence {
         status,
         is_follower: node.follower.is_some(),
-        gets_blocks: unready.is_none() && status.chain_halt.is_none(),
+        is_receiving_blocks: unready.is_none() && status.chain_halt.is_none(),
         head_signers: signers.map(|(signer, _)| *signer).collect(),
     };
-    let validators = witness.validators(set);
-    let seat = validators.iter().find(|seat| seat.public_key == node.key);
-    let seat = seat.filter(|_| !witness.is_follower).cloned();
+    let validators = evidence.validators(set);
+    let seat = validators
+        .iter()
+        .find(|seat| seat.public_key == node.key)
+        .filter(|_| !evidence.is_follower)
+        .cloned();
 
     let seat_owner = seat.as_ref().and_then(|seat| seat.owner.clone());
     let (proposal, awaited_owners) = open_proposal(node, set).unzip();
@@ -78,7 +85,7 @@ fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
         certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end).to_string()),
         registry_failure: outlook.failure,
         view: ChainView {
-            is_follower: witness.is_follower,
+            is_follower: evidence.is_follower,
             head_timestamp: head.header.timestamp,
             owner: seat_owner.or(outlook.last_owner),
             quorum: set.quorum(),
@@ -90,17 +97,17 @@ fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
     }
 }
 
-/// What this node can testify about the votes of validators.
-struct Witness<'a> {
+/// What this node has seen of the validators' votes.
+struct VoteEvidence<'a> {
     status: &'a NodeSelfStatus,
     is_follower: bool,
-    /// Without new blocks, the last votes that arrived say nothing about the present.
-    gets_blocks: bool,
+    /// Whether new blocks arrive. If not, the last votes received say nothing about the present.
+    is_receiving_blocks: bool,
     /// The signers of the head's commit certificate.
     head_signers: Vec<PublicKey>,
 }
 
-impl Witness<'_> {
+impl VoteEvidence<'_> {
     fn validators(&self, set: &ValidatorSet) -> Vec<ValidatorView> {
         let seats = set.members().iter().map(|member| {
             let key = &member.public_key;
@@ -120,26 +127,31 @@ impl Witness<'_> {
         seats.collect()
     }
 
+    /// Returns whether a validator is voting, or `None` if this node cannot tell.
     fn is_voting(&self, validator: &PublicKey) -> Option<bool> {
         let status = self.status;
         if self.is_follower {
-            // A certificate has only the first quorum of votes, so an absence from it proves nothing.
-            return (self.gets_blocks && self.head_signers.contains(validator)).then_some(true);
+            // A follower sees only commit certificates. A certificate has only the first quorum of
+            // votes, so a validator's absence from it proves nothing.
+            return (self.is_receiving_blocks && self.head_signers.contains(validator))
+                .then_some(true);
         }
-        if *validator == status.public_key && !status.voting {
+
+        let is_this_node = *validator == status.public_key;
+        if is_this_node && !status.voting {
             return Some(false);
         }
-        if !self.gets_blocks {
+        if !self.is_receiving_blocks {
             return None;
         }
-        if *validator == status.public_key {
+        if is_this_node {
             return Some(true);
         }
 
         let report = status
             .received_votes
             .iter()
-            .find(|one| one.validator == *validator)?;
+            .find(|report| report.validator == *validator)?;
         Some(!report.is_silent(status.height))
     }
 }
@@ -158,7 +170,7 @@ fn open_proposal(
     // The approval of an owner without a seat has no weight.
     let deciders = deciding_owners(set, &signed.record);
     let lacks_consent = deciders.is_some_and(|owners| !owners.has_supermajority(&signed.approvals));
-    let awaited = deciders
+    let awaited_owners = deciders
         .filter(|_| lacks_consent)
         .into_iter()
         .flat_map(|ownership| ownership.shares())
@@ -184,5 +196,5 @@ fn open_proposal(
         approved_by,
         waits_for,
     };
-    Some((proposal, awaited))
+    Some((proposal, awaited_owners))
 }

@@ -1,6 +1,8 @@
-//! Which blocks this node keeps: by its settings, and by its promise to be a full copy, which overrides them.
+//! Which blocks this node keeps. Its settings decide, unless it has promised to be a *full copy*,
+//! which keeps every block.
 //!
-//! The promise is a record in the data directory. Other nodes prune because of it, so nothing revokes it.
+//! The promise is a record in the data directory. It can never be revoked, because other nodes rely
+//! on it when they prune.
 
 use std::sync::{
     Arc,
@@ -20,8 +22,9 @@ use crate::{config::Retention, metrics::data_bytes};
 
 /// Name of the record whose existence is the promise.
 const FULL_COPY_RECORD: &str = "full-copy";
-/// Requests that wait while the node prunes. Further ones are dropped, and the registry repeats them.
-const QUEUE: usize = 2;
+/// How many requests may wait while the node prunes. Further ones are dropped, and the registry
+/// repeats them.
+const MAX_QUEUED_REQUESTS: usize = 2;
 
 /// A directive about this node's blocks.
 #[derive(Debug)]
@@ -41,50 +44,54 @@ pub(crate) struct History {
     configured: Retention,
     data: Arc<DataDir>,
     is_full_copy: AtomicBool,
-    /// Size of the data directory when it was last measured, bytes.
-    used: AtomicU64,
+    /// The size of the data directory when it was last measured.
+    used_bytes: AtomicU64,
     requests: mpsc::Sender<HistoryRequest>,
 }
 
 impl History {
-    /// Reads the promise. Also returns the queue of requests, for the one task that promises and prunes.
+    /// Reads whether the node is a full copy. Also returns the queue of requests, for the single
+    /// task that makes the promise and prunes.
     pub(crate) fn open(
         configured: Retention,
         data: Arc<DataDir>,
     ) -> (Self, mpsc::Receiver<HistoryRequest>) {
-        // An unreadable record is a promise too.
+        // An unreadable record counts as a promise too, because other nodes may rely on it.
         let is_full_copy = !matches!(data.record(FULL_COPY_RECORD), Ok(None));
         if is_full_copy && configured != Retention::All {
             tracing::info!("this node is a full copy: it ignores DATA_BUDGET and HISTORY_BLOCKS");
         }
-        let (requests, received) = mpsc::channel(QUEUE);
+
+        let (requests, request_receiver) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let history = Self {
             configured,
-            used: AtomicU64::new(data_bytes(data.path())),
+            used_bytes: AtomicU64::new(data_bytes(data.path())),
             data,
             is_full_copy: is_full_copy.into(),
             requests,
         };
-        (history, received)
+        (history, request_receiver)
     }
 
-    /// Queues a request without waiting: directives of a recovery may follow it.
+    /// Queues a request without waiting, so that it cannot delay the directives of a recovery.
     pub(crate) fn request(&self, request: HistoryRequest) {
         if let Err(error) = self.requests.try_send(request) {
             tracing::debug!(%error, "dropped a directive about old blocks");
         }
     }
 
-    /// Whether the node has promised to keep every block.
+    /// Returns whether the node has promised to keep every block.
     pub(crate) fn is_full_copy(&self) -> bool {
         self.is_full_copy.load(Ordering::Acquire)
     }
 
-    /// Makes the promise, durably before it is reported. Must not run beside pruning.
+    /// Promises to be a full copy. The promise is durable before it is reported. Must not run
+    /// concurrently with pruning.
     pub(crate) fn promise(&self) -> anyhow::Result<()> {
         if !self.is_full_copy() {
-            let written = self.data.write_record(FULL_COPY_RECORD, &[]);
-            written.context("cannot store the designation as a full copy")?;
+            self.data
+                .write_record(FULL_COPY_RECORD, &[])
+                .context("cannot store the designation as a full copy")?;
             self.is_full_copy.store(true, Ordering::Release);
             tracing::info!("designated as a full copy: this node keeps every block from now on");
         }
@@ -93,16 +100,17 @@ impl History {
 
     /// Returns what the node retains.
     pub(crate) fn retention(&self) -> Retention {
-        match self.is_full_copy() {
-            true => Retention::All,
-            false => self.configured,
+        if self.is_full_copy() {
+            Retention::All
+        } else {
+            self.configured
         }
     }
 
     /// Measures the data directory, if there is a budget.
     pub(crate) fn measure(&self) {
         if self.budget().is_some() {
-            self.used
+            self.used_bytes
                 .store(data_bytes(self.data.path()), Ordering::Relaxed);
         }
     }
@@ -112,35 +120,33 @@ impl History {
         match self.configured {
             Retention::Bytes(limit_bytes) => Some(DataBudget {
                 limit_bytes,
-                used_bytes: self.used.load(Ordering::Relaxed),
+                used_bytes: self.used_bytes.load(Ordering::Relaxed),
             }),
             Retention::All | Retention::Blocks(_) => None,
         }
     }
 
-    /// Returns the lowest block that the node is to hold. Under a budget it backfills only while there is room.
+    /// Returns the lowest block that the node should hold. With a data budget, the node backfills
+    /// only while the budget has room.
     pub(crate) fn floor(&self, origin: Origin, head: Height) -> Height {
-        let keep = match self.retention() {
-            Retention::Bytes(_)
-                if self
-                    .budget()
-                    .is_some_and(|budget| budget.is_nearly_used_up()) =>
-            {
-                MIN_RETAINED_BLOCKS
-            }
+        let is_nearly_full = self
+            .budget()
+            .is_some_and(|budget| budget.is_nearly_used_up());
+        let retained_blocks = match self.retention() {
+            Retention::Bytes(_) if is_nearly_full => MIN_RETAINED_BLOCKS,
             retention => retention.retained_blocks(),
         };
-        Height(head.0.saturating_sub(keep)).max(origin.first_block())
+        Height(head.0.saturating_sub(retained_blocks)).max(origin.first_block())
     }
 
-    /// Returns the report for a heartbeat. The oldest block must be read afterwards: pruning that preceded the promise is
-    /// visible then.
-    pub(crate) fn report(&self, damaged: bool) -> Option<BlockRetentionReport> {
-        let is_limited = matches!(self.retention(), Retention::Blocks(_));
-        (!is_limited).then(|| BlockRetentionReport {
+    /// Returns the report for a heartbeat. Read the node's oldest block only after this call, so
+    /// that it reflects any pruning that preceded the promise.
+    pub(crate) fn report(&self, has_damaged_blocks: bool) -> Option<BlockRetentionReport> {
+        let has_block_limit = matches!(self.retention(), Retention::Blocks(_));
+        (!has_block_limit).then(|| BlockRetentionReport {
             data_size_budget: self.budget(),
             keeps_every_block: self.is_full_copy(),
-            has_damaged_blocks: damaged,
+            has_damaged_blocks,
         })
     }
 }

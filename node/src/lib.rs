@@ -6,13 +6,13 @@
 //! | `axolotl_network` | one task | the swarm |
 //! | `axolotl_engine` | threads `engine` and `worker`, and three tasks | consensus, sync, gossip of transactions |
 //! | `axolotl_txpool`, `axolotl_chain` | none: handles with locks | pool; logs and state |
-//! | `axolotl_rpc`, [`admin`] | threads `json-rpc` and `http`, one task a connection | filters of clients |
+//! | `axolotl_rpc`, [`admin`] | threads `json-rpc` and `http`, one task per connection | filters of clients |
 //! | [`registry_link`] | tasks of `app` | calls to the registry, its directives |
 //! | `follow` | on a follower, one task for each upstream | which upstream brings the blocks |
 //! | `health` | none: runs for each reader | the node's conditions, and its view of the chain |
-//! | `prune`, `scrub` | one task each | old blocks that may go, damaged ones that must come back |
+//! | `prune`, `scrub` | one task each | pruning of old blocks, detection of damaged ones |
 //! | `vote_paths` | one task | whether votes arrive between the validators |
-//! | `traces` | one task, by setting | spans on their way to a collector |
+//! | `traces` | one task, if enabled | spans on their way to a collector |
 //!
 //! All channels are bounded; their constants are defined beside them, and document what happens
 //! when they are full.

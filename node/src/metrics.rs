@@ -1,4 +1,5 @@
-//! Metrics of the node. Gauges are computed at each scrape; the parts of the node count for themselves.
+//! Metrics of the node. Gauges are computed at each scrape, while the node's components update
+//! their own counters.
 
 use std::{
     collections::BTreeMap,
@@ -31,16 +32,17 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Validator and fault: as many as a record may name, times three.
+/// The labels `validator` and `fault`. There are at most three faults for each validator that an
+/// epoch record may name.
 type FaultLabels = [(&'static str, String); 2];
 /// A validator of the epoch.
 type ValidatorLabel = [(&'static str, String); 1];
 type ConditionLabels = [(&'static str, String); CONDITION_LABELS.len()];
-type Level = Gauge<u64, AtomicU64>;
-type Seconds = Gauge<f64, AtomicU64>;
+type IntegerGauge = Gauge<u64, AtomicU64>;
+type SecondsGauge = Gauge<f64, AtomicU64>;
 
-/// Directories below the data directory that are searched for files; the stores need two.
-const DATA_DEPTH: usize = 4;
+/// How many directory levels are searched when measuring the data directory. The stores need two.
+const MAX_DATA_DIR_DEPTH: usize = 4;
 
 /// What a scrape reads from the running node.
 #[derive(Clone, Debug)]
@@ -49,21 +51,21 @@ pub struct Sample {
     pub status: NodeSelfStatus,
     /// Highest head that a peer reported.
     pub highest_known: Height,
-    /// Accounts that have arrived of a state that is being copied; 0 while none is.
+    /// The accounts that state sync has received; 0 if no state sync is running.
     pub copied_accounts: u64,
-    /// Base fee of the head, wei.
+    /// The base fee of the head, in wei.
     pub base_fee: u64,
     /// Rounds that ended without a decision, by proposer.
     pub missed_rounds: BTreeMap<PublicKey, u64>,
     /// Time for which transactions have waited without a block.
     pub work_waiting: Duration,
-    /// Part of a peer's state that is copied, 0 to 1; 1 when none is to be copied.
+    /// The progress of state sync, from 0 to 1; 1 if no state sync is running.
     pub state_copied: f64,
 }
 
 /// The node's conditions, in the same metric as the registry's.
 #[derive(Debug, Default)]
-struct ConditionGauges(Family<ConditionLabels, Level>);
+struct ConditionGauges(Family<ConditionLabels, IntegerGauge>);
 
 impl ConditionGauges {
     fn declare(&self, catalog: &mut Catalog<'_>) {
@@ -86,37 +88,38 @@ impl ConditionGauges {
 #[derive(Debug, Default)]
 struct Gauges {
     conditions: ConditionGauges,
-    height: Level,
-    highest_known: Level,
-    oldest_block: Level,
-    copied_accounts: Level,
+    height: IntegerGauge,
+    highest_known: IntegerGauge,
+    oldest_block: IntegerGauge,
+    copied_accounts: IntegerGauge,
     base_fee: Gauge<f64, AtomicU64>,
-    epoch: Level,
-    round: Level,
-    work_waiting: Seconds,
-    peers: Level,
-    reachable: Level,
-    pool: Level,
-    validator: Level,
-    voting: Level,
-    syncing: Level,
+    epoch: IntegerGauge,
+    round: IntegerGauge,
+    work_waiting: SecondsGauge,
+    peers: IntegerGauge,
+    reachable_peers: IntegerGauge,
+    pool_transactions: IntegerGauge,
+    is_validator: IntegerGauge,
+    is_voting: IntegerGauge,
+    is_syncing: IntegerGauge,
     state_copied: Gauge<f64, AtomicU64>,
-    misbehaving: Level,
-    damaged: Level,
-    faults: Family<FaultLabels, Counter>,
+    misbehaving_validators: IntegerGauge,
+    damaged_blocks: IntegerGauge,
+    proposal_faults: Family<FaultLabels, Counter>,
     missed_rounds: Family<ValidatorLabel, Counter>,
-    round_trips: Family<ValidatorLabel, Seconds>,
-    vote_latencies: Family<ValidatorLabel, Seconds>,
-    votes_missing: Family<ValidatorLabel, Seconds>,
-    resident: Level,
-    data: Level,
-    free: Level,
+    round_trips: Family<ValidatorLabel, SecondsGauge>,
+    vote_latencies: Family<ValidatorLabel, SecondsGauge>,
+    votes_missing: Family<ValidatorLabel, SecondsGauge>,
+    resident_memory_bytes: IntegerGauge,
+    data_bytes: IntegerGauge,
+    data_free_bytes: IntegerGauge,
 }
 
 impl Gauges {
     fn declare(&self, catalog: &mut Catalog<'_>) {
         self.conditions.declare(catalog);
-        let levels = [
+
+        let integer_gauges = [
             ("axolotl_height", "Height of the head", &self.height),
             (
                 "axolotl_highest_known_height",
@@ -143,57 +146,58 @@ impl Gauges {
             (
                 "axolotl_peers_reachable",
                 "Peers that answered a ping within 5 s",
-                &self.reachable,
+                &self.reachable_peers,
             ),
             (
                 "axolotl_pool_transactions",
                 "Transactions in the pool",
-                &self.pool,
+                &self.pool_transactions,
             ),
             (
                 "axolotl_validator",
                 "1 if this node is a validator of the epoch and may vote",
-                &self.validator,
+                &self.is_validator,
             ),
             (
                 "axolotl_voting",
                 "1 if this node votes in the epoch",
-                &self.voting,
+                &self.is_voting,
             ),
             (
                 "axolotl_syncing",
                 "1 while this node is syncing blocks",
-                &self.syncing,
+                &self.is_syncing,
             ),
             (
                 "axolotl_misbehaving_validators",
                 "Validators that this process saw equivocate",
-                &self.misbehaving,
+                &self.misbehaving_validators,
             ),
             (
                 "axolotl_damaged_blocks",
                 "Damaged stored blocks awaiting repair from a peer",
-                &self.damaged,
+                &self.damaged_blocks,
             ),
             (
                 "axolotl_resident_memory_bytes",
                 "Resident memory of the process",
-                &self.resident,
+                &self.resident_memory_bytes,
             ),
             (
                 "axolotl_data_bytes",
                 "Size of the files in the data directory",
-                &self.data,
+                &self.data_bytes,
             ),
             (
                 "axolotl_data_free_bytes",
                 "Free space of the disk with the data directory",
-                &self.free,
+                &self.data_free_bytes,
             ),
         ];
-        for (name, help, gauge) in levels {
+        for (name, help, gauge) in integer_gauges {
             catalog.gauge(name, &[], help, gauge.clone());
         }
+
         catalog.gauge(
             "axolotl_base_fee_wei",
             &[],
@@ -228,7 +232,7 @@ impl Gauges {
             "axolotl_consensus_proposal_faults_total",
             &["validator", "fault"],
             "Proposals that this process could not vote for, by proposer",
-            self.faults.clone(),
+            self.proposal_faults.clone(),
         );
         catalog.counter(
             "axolotl_consensus_missed_rounds_total",
@@ -257,21 +261,26 @@ impl Gauges {
         self.round.set(status.round.0.into());
         self.work_waiting.set(sample.work_waiting.as_secs_f64());
         self.peers.set(status.peer_count as u64);
-        self.reachable.set(status.reachable_peers.len() as u64);
-        self.pool.set(status.tx_pool_size as u64);
-        self.validator.set(status.is_validator.into());
-        self.voting.set(status.voting.into());
-        self.syncing.set(status.syncing.into());
+        self.reachable_peers
+            .set(status.reachable_peers.len() as u64);
+        self.pool_transactions.set(status.tx_pool_size as u64);
+        self.is_validator.set(status.is_validator.into());
+        self.is_voting.set(status.voting.into());
+        self.is_syncing.set(status.syncing.into());
         self.state_copied.set(sample.state_copied);
-        self.misbehaving.set(status.equivocators.len() as u64);
-        self.damaged.set(status.damaged_blocks as u64);
+        self.misbehaving_validators
+            .set(status.equivocators.len() as u64);
+        self.damaged_blocks.set(status.damaged_blocks as u64);
         self.set_latencies(&status.validator_latencies);
+
+        // The engine keeps the totals, so the counters are overwritten instead of incremented.
         for (validator, count) in &sample.missed_rounds {
             let label = [("validator", validator.to_string())];
             let counter = self.missed_rounds.get_or_create(&label);
             counter.inner().store(*count, Ordering::Relaxed);
         }
-        // Validators of earlier epochs are left out.
+
+        // Clear the old series, so that validators of earlier epochs disappear.
         self.votes_missing.clear();
         for report in &status.received_votes {
             let validator = [("validator", report.validator.to_string())];
@@ -279,6 +288,7 @@ impl Gauges {
             let gauge = self.votes_missing.get_or_create(&validator);
             gauge.set(missing.as_secs_f64());
         }
+
         for report in &status.block_proposal_faults {
             let counts = [
                 (BlockProposalFault::Invalid, report.invalid_blocks),
@@ -291,16 +301,17 @@ impl Gauges {
             for (fault, count) in counts {
                 let validator = ("validator", report.validator.to_string());
                 let labels = [validator, ("fault", fault.code().to_owned())];
-                let counter = self.faults.get_or_create(&labels);
+                let counter = self.proposal_faults.get_or_create(&labels);
                 counter.inner().store(count, Ordering::Relaxed);
             }
         }
     }
 
     fn set_latencies(&self, reports: &[LatencyReport]) {
-        // Who has left the epoch is not shown.
+        // Clear the old series, so that validators of earlier epochs disappear.
         self.round_trips.clear();
         self.vote_latencies.clear();
+
         let seconds = |us: u64| Duration::from_micros(us).as_secs_f64();
         for report in reports {
             let label = [("validator", report.validator.to_string())];
@@ -333,19 +344,21 @@ impl Metrics {
         })
     }
 
-    /// Returns the text form with current values.
+    /// Returns the current metrics in the OpenMetrics text format.
     pub fn text(&self, sample: Option<&Sample>) -> String {
         let registry = self.registry.lock();
         if let Some(sample) = sample {
             self.gauges.set(sample);
         }
+
         let resident = proc_fs::resident_bytes(std::process::id());
-        self.gauges.resident.set(resident.unwrap_or(0));
-        self.gauges.data.set(data_bytes(&self.data_dir));
+        self.gauges.resident_memory_bytes.set(resident.unwrap_or(0));
+        self.gauges.data_bytes.set(data_bytes(&self.data_dir));
         if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            self.gauges.free.set(free);
+            self.gauges.data_free_bytes.set(free);
         }
+
         to_text(&registry)
     }
 }
@@ -386,20 +399,20 @@ pub fn declared() -> Vec<Declaration> {
 
 /// Returns the size of the files in a data directory.
 pub(crate) fn data_bytes(directory: &Path) -> u64 {
-    bytes_below(directory, DATA_DEPTH)
+    bytes_below(directory, MAX_DATA_DIR_DEPTH)
 }
 
-/// Returns the size of the files in a directory and `depth` levels below it. What vanishes meanwhile counts nothing.
+/// Returns the size of the files in a directory and `depth` levels below it. Files that are
+/// deleted during the scan count as empty.
 fn bytes_below(directory: &Path, depth: usize) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else {
         return 0;
     };
     let sizes = entries.filter_map(Result::ok).map(|entry| {
         // Links are not followed.
-        let metadata = entry.metadata().ok();
-        match metadata {
-            Some(data) if data.is_dir() && depth > 0 => bytes_below(&entry.path(), depth - 1),
-            Some(data) if data.is_file() => data.len(),
+        match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() && depth > 0 => bytes_below(&entry.path(), depth - 1),
+            Ok(metadata) if metadata.is_file() => metadata.len(),
             _ => 0,
         }
     });

@@ -38,7 +38,8 @@ use crate::{
     resources::ResourceMeter,
 };
 
-/// How long repaired damage is reported. A repair takes moments, and the disk still needs attention.
+/// How long repaired damage is reported. A repair takes only moments, but the disk still needs
+/// attention afterwards.
 const DAMAGE_TTL: Duration = Duration::from_secs(3_600);
 /// Most ranges of unusable blocks in a heartbeat.
 const MAX_GAPS: usize = 32;
@@ -52,7 +53,8 @@ pub(crate) struct Node {
     pub(crate) key: PublicKey,
     pub(crate) chain: Chain,
     pub(crate) txpool: TxPool,
-    /// The epoch up to which the pools of peers are [copied](crate::pool_sync); `None` before the first copy.
+    /// The epoch in which the txpools of peers were last [copied](crate::pool_sync), or `None`
+    /// before the first copy.
     pub(crate) pool_epoch: watch::Sender<Option<Epoch>>,
     pub(crate) network: Network,
     pub(crate) engine: Engine,
@@ -70,13 +72,13 @@ pub(crate) struct Node {
     pub(crate) pace: Pace,
     /// What the process uses of the machine.
     pub(crate) resources: ResourceMeter,
-    /// Has the next heartbeat sent at once.
+    /// Triggers an immediate heartbeat when notified.
     pub(crate) prompt: Arc<Notify>,
     /// Committed transactions, and how long they waited.
     pub(crate) commits: CommitMeter,
     /// Whether new blocks arrive.
     pub(crate) progress: watch::Sender<BlockProgress>,
-    /// The certificate of JSON-RPC.
+    /// The expiry of the TLS certificate for JSON-RPC.
     pub(crate) certificate: Expiry,
     /// The upstreams, if this node is a follower.
     pub(crate) follower: Option<Arc<Follower>>,
@@ -101,14 +103,17 @@ impl Node {
         let reachable = self.network.connected();
         let proposal_faults = engine.fault_reports();
         let spec = self.chain.spec();
-        // Not in the literal, which would keep these locks to its end: `readiness` takes the second one again, and
-        // would wait for ever behind a writer that waits for its release.
+
+        // Read these values before the struct literal, which would hold their lock guards to its
+        // end. `readiness` takes one of those locks again, and would deadlock behind a writer that
+        // waits for the first guard.
         let damaged_blocks = self.chain.repairs().subscribe_damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let readiness = self.readiness();
         let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
         let halted = self.progress.borrow().halted.clone();
         let hung = self.engine.is_hung().then_some(UnfitToVoteReason::Hung);
+
         NodeSelfStatus {
             node_id: Some(self.label()),
             public_key: self.key,
@@ -164,13 +169,13 @@ impl Node {
         }
     }
 
-    /// Returns the next block, if this node once had it and waits for it.
+    /// Returns the height above the head, if this node has lost that block and must fetch it again.
     pub(crate) fn lost_block(&self) -> Option<Height> {
-        let (next, regains) = (
-            self.chain.head().height().next(),
-            self.engine.status().borrow().height_to_resync_before_voting,
-        );
-        (regains >= Some(next) && !self.chain.lacks_state()).then_some(next)
+        let next = self.chain.head().height().next();
+        let resync_height = self.engine.status().borrow().height_to_resync_before_voting;
+
+        let had_next_block = resync_height >= Some(next);
+        (had_next_block && !self.chain.lacks_state()).then_some(next)
     }
 
     /// Returns the damage to this node's blocks, unless there was none lately.
@@ -183,17 +188,20 @@ impl Node {
             .first()
             .copied();
         let block = damaged.or(self.lost_block());
+
         let is_recent = self
             .chain
             .repairs()
             .damage_found_at()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
+
         (block.is_some() || is_recent).then_some(BlockDamageReport {
             lowest_unrepaired_block: block,
         })
     }
 
-    /// Returns the held blocks that are known to be damaged or to lack their receipts, and perhaps some between them.
+    /// Returns the stored blocks that are known to be damaged or to lack their receipts. Ranges are
+    /// merged to fit [`MAX_GAPS`], so they may include intact blocks.
     pub(crate) fn gaps(&self) -> BlockRanges {
         let damaged = BlockRanges::from_iter(
             self.chain
@@ -213,7 +221,7 @@ impl Node {
         self.engine.status().borrow().pending_records.clone()
     }
 
-    /// Returns the proposal among them, for the epoch of `validators`.
+    /// Returns the last pending record that is a governance proposal for the epoch of `validators`.
     pub(crate) fn open_proposal(&self, validators: &ValidatorSet) -> Option<PendingRecordStatus> {
         self.waiting()
             .into_iter()
@@ -224,12 +232,12 @@ impl Node {
     pub(crate) fn proposal(&self) -> Option<GovernanceProposalReport> {
         let change = self.open_proposal(&self.chain.head().validators)?;
         let PendingRecordReport {
-            record_hash: record,
+            record_hash,
             waits_for,
             ..
         } = self.report(&change);
         Some(GovernanceProposalReport {
-            record_hash: record,
+            record_hash,
             approvals: change.signed_record.approvals.clone(),
             waits_for,
         })
@@ -240,8 +248,10 @@ impl Node {
             .signed_record
             .record
             .approval_hash(&self.chain.spec().chain);
-        let waits_for = change.objection_to_voting.as_ref();
-        let waits_for = waits_for.map(|fault| Notice::new(fault.code(), fault));
+        let waits_for = change
+            .objection_to_voting
+            .as_ref()
+            .map(|fault| Notice::new(fault.code(), fault));
         PendingRecordReport::new(
             &change.signed_record,
             hash,
@@ -252,33 +262,38 @@ impl Node {
 
     /// Returns the votes that arrived from each other validator of the epoch in force.
     fn vote_reports(&self) -> Vec<VoteReport> {
-        let ms = |at: Instant| at.elapsed().as_millis() as u64;
+        let elapsed_ms = |at: Instant| at.elapsed().as_millis() as u64;
         let report = |arrival: &engine::VoteArrival| VoteReport {
             validator: arrival.validator,
             last_vote_height: arrival.height,
-            last_vote_age_ms: ms(arrival.last_seen_at),
-            votes_missing_for_ms: arrival.behind_others_since.map(ms),
+            last_vote_age_ms: elapsed_ms(arrival.last_seen_at),
+            votes_missing_for_ms: arrival.behind_others_since.map(elapsed_ms),
         };
-        let votes = self.engine.vote_arrivals().votes;
-        let others = votes.iter().filter(|arrival| arrival.validator != self.key);
-        others.map(report).collect()
+
+        let arrivals = self.engine.vote_arrivals().votes;
+        arrivals
+            .iter()
+            .filter(|arrival| arrival.validator != self.key)
+            .map(report)
+            .collect()
     }
 
-    /// Returns the distances to the other validators of the epoch in force, as far as they are measured.
+    /// Returns the measured latencies to the other validators of the epoch in force.
     fn latency_reports(&self) -> Vec<LatencyReport> {
-        let us = |time: Duration| time.as_micros() as u64;
+        let micros = |time: Duration| time.as_micros() as u64;
         let report = |arrival: &engine::VoteArrival| LatencyReport {
             validator: arrival.validator,
-            round_trip_us: arrival.round_trip.map(us),
-            median_prevote_delay_us: arrival.prevote_delay.map(us),
+            round_trip_us: arrival.round_trip.map(micros),
+            median_prevote_delay_us: arrival.prevote_delay.map(micros),
         };
+
         let arrivals = self.engine.vote_arrivals().votes;
-        let others = arrivals
+        arrivals
             .iter()
-            .filter(|arrival| arrival.validator != self.key);
-        let measured =
-            others.filter(|arrival| arrival.round_trip.or(arrival.prevote_delay).is_some());
-        measured.map(report).collect()
+            .filter(|arrival| arrival.validator != self.key)
+            .filter(|arrival| arrival.round_trip.is_some() || arrival.prevote_delay.is_some())
+            .map(report)
+            .collect()
     }
 
     /// Returns the lowest block that the node is to hold.
@@ -287,7 +302,8 @@ impl Node {
             .floor(self.chain.origin(), self.chain.head().height())
     }
 
-    /// Returns whether blocks that the node is to hold are missing below its oldest one. What it has dropped it does not lack.
+    /// Returns whether blocks that the node should hold are missing below its oldest one. Blocks
+    /// that it has pruned do not count as missing.
     pub(crate) fn lacks_history(&self) -> bool {
         self.chain.oldest_block() > self.floor()
     }
@@ -299,7 +315,8 @@ impl Node {
 
     fn is_syncing_if(&self, lacks_blocks: impl FnOnce() -> bool) -> bool {
         match self.follower {
-            // Any upstream can keep sync busy with a claim.
+            // A follower does not go by the status of sync, because any upstream can keep sync busy
+            // by claiming a great height.
             Some(_) => lacks_blocks() || self.chain.lacks_state(),
             None => self.sync.status().borrow().is_syncing,
         }
@@ -307,18 +324,21 @@ impl Node {
 
     /// Returns what the node fetches from its peers, if it is behind or lacks older blocks.
     pub(crate) fn catching_up(&self) -> Option<CatchUpProgress> {
-        let (sync, head) = (*self.sync.status().borrow(), self.chain.head().height());
+        let sync = *self.sync.status().borrow();
+        let head = self.chain.head().height();
         let origin = self.chain.origin();
-        let oldest = match self.lacks_history() {
-            true => self.chain.oldest_block(),
-            false => origin.first_block(),
+        let oldest = if self.lacks_history() {
+            self.chain.oldest_block()
+        } else {
+            origin.first_block()
         };
+
         self.pace.step(Instant::now(), &sync, origin, head, oldest)
     }
 
     /// Returns what a scrape of the metrics reads.
     pub(crate) fn sample(&self, status: NodeSelfStatus) -> Sample {
-        let (waiting, missed_rounds) = {
+        let (work_pending_since, missed_rounds) = {
             let status = self.engine.status();
             let engine = status.borrow();
             (
@@ -327,6 +347,7 @@ impl Node {
             )
         };
         let copied = self.sync.status().borrow().state_sync_progress;
+
         Sample {
             status,
             highest_known: self.highest_known(),
@@ -338,7 +359,7 @@ impl Node {
                 .header
                 .base_fee_per_gas
                 .unwrap_or_default(),
-            work_waiting: waiting.map_or(Duration::ZERO, |since| {
+            work_waiting: work_pending_since.map_or(Duration::ZERO, |since| {
                 since.elapsed().saturating_sub(self.block_pause())
             }),
             state_copied: match self.catching_up() {
@@ -348,19 +369,21 @@ impl Node {
         }
     }
 
-    /// Highest head that a peer reported.
+    /// Returns the highest head that a peer reported.
     pub(crate) fn highest_known(&self) -> axolotl_common::Height {
         self.sync.status().borrow().highest_peer_height
     }
 
-    /// Waits until blocks hold what the clients of this node have sent. Once it has stopped, nobody reminds leaders of that:
-    /// where one lacks a transaction, the later ones of its sender wait, too.
+    /// Waits until all transactions from this node's clients are in blocks. Once the node has
+    /// stopped, nobody sends them to leaders again, and a leader that lacks one cannot include the
+    /// later transactions of its sender either.
     pub(crate) async fn clients_settled(&self) {
         let mut engine = self.engine.status();
         while !self.txpool.own_before(u64::MAX, 1).is_empty() && engine.changed().await.is_ok() {}
     }
 
-    /// Returns the height that the node must reach before it may answer that a transaction has no receipt.
+    /// Returns the height that the node must reach before it may answer that a transaction has no
+    /// receipt.
     fn awaited_height(&self, head: Height) -> Option<Height> {
         let status = self.engine.status();
         let status = status.borrow();
@@ -374,27 +397,29 @@ impl Node {
         let head = self.chain.head();
         let connected = self.network.connected();
         let validators = &head.validators;
-        let votes = validators.contains(&self.key);
-        let reached = connected
+        let is_validator = validators.contains(&self.key);
+        let connected_validators = connected
             .iter()
             .filter(|key| validators.contains(key))
-            .count()
-            + usize::from(votes);
+            .count();
+        let reached = connected_validators + usize::from(is_validator);
         let sync = self.sync.status();
+
         if self.engine.is_hung() {
             Readiness::Starting(Unready::Hung)
         } else if let Some(follower) = &self.follower {
             let halt = self.progress.borrow().halted.clone();
-            let is_blocked = sync.borrow().is_blocked_by_pruning;
+            let is_blocked_by_pruning = sync.borrow().is_blocked_by_pruning;
             follow::readiness(
                 follower,
                 &self.chain,
                 self.catching_up(),
                 halt.as_deref(),
-                is_blocked,
+                is_blocked_by_pruning,
             )
         } else if sync.borrow().is_syncing {
-            let (height, target) = (head.height(), sync.borrow().highest_peer_height);
+            let height = head.height();
+            let target = sync.borrow().highest_peer_height;
             Readiness::Starting(match self.catching_up() {
                 Some(step @ CatchUpProgress::State { .. }) => Unready::CopyingState { step },
                 _ => Unready::FetchingBlocks { height, target },

@@ -1,7 +1,7 @@
-//! When a node copies the pools of its peers: after it has caught up, and when a validator leaves.
+//! Copies the txpools of peers, after the node has caught up and when a validator leaves.
 //!
-//! The node votes meanwhile. It is not ready before its first copy, and the registry keeps a leaving validator running until
-//! another one has its pool.
+//! The node keeps voting during a copy, but is not ready before its first copy. The registry keeps
+//! a leaving validator running until another validator has copied its txpool.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,63 +17,82 @@ use crate::{admin::Readiness, node::Node};
 
 /// Most peers that are asked at a time. Their pools differ only by what gossip has missed.
 const MAX_SOURCES: usize = 4;
-/// Least time between two copies after catching up: an overloaded node falls behind again and again.
+/// The minimum time between two copies that follow catching up, because an overloaded node falls
+/// behind again and again.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until the node ends.
+/// Copies txpools whenever necessary, until the node stops.
 pub(crate) async fn run(
     node: Arc<Node>,
     transactions: TransactionGossip,
     mut readiness: watch::Receiver<Readiness>,
 ) -> anyhow::Result<()> {
     let mut heads = node.chain.subscribe();
-    let mut known = Arc::clone(&node.chain.head().validators);
-    let (mut was_behind, mut not_before) = (true, Instant::now());
+    let mut validators_at_last_copy = Arc::clone(&node.chain.head().validators);
+    let mut was_behind = true;
+    let mut next_catch_up_copy_at = Instant::now();
+
     loop {
         readiness.wait_for(Readiness::has_caught_up).await?;
+
         let validators = Arc::clone(&node.chain.head().validators);
-        let asks_all = was_behind && Instant::now() >= not_before;
-        let copies = sources(node.network.connected(), &known, &validators, asks_all)
-            .into_iter()
-            .map(|peer| {
-                let copy = pool_sync::fetch_pool(&transactions, peer, !validators.contains(&peer));
-                async move {
-                    if let Err(error) = copy.await {
-                        tracing::debug!(%peer, %error, "a peer's pool was not copied");
-                    }
+        let asks_all = was_behind && Instant::now() >= next_catch_up_copy_at;
+        let copies = sources(
+            node.network.connected(),
+            &validators_at_last_copy,
+            &validators,
+            asks_all,
+        )
+        .into_iter()
+        .map(|peer| {
+            let is_peer_leaving = !validators.contains(&peer);
+            let copy = pool_sync::fetch_pool(&transactions, peer, is_peer_leaving);
+            async move {
+                if let Err(error) = copy.await {
+                    tracing::debug!(%peer, %error, "a peer's pool was not copied");
                 }
-            });
+            }
+        });
         join_all(copies).await;
+
+        // Start over if the node fell behind during the copy.
         if !readiness.borrow().has_caught_up() {
             was_behind = true;
             continue;
         }
+
         if asks_all {
-            (was_behind, not_before) = (false, Instant::now() + CATCH_UP_INTERVAL);
+            was_behind = false;
+            next_catch_up_copy_at = Instant::now() + CATCH_UP_INTERVAL;
         }
-        known = validators;
-        node.pool_epoch.send_replace(Some(known.epoch()));
+        validators_at_last_copy = validators;
+        node.pool_epoch
+            .send_replace(Some(validators_at_last_copy.epoch()));
+
+        // Wait for a new epoch, for the node to fall behind, or until a postponed copy is due.
         tokio::select! {
-            changed = heads.wait_for(|head| head.validators.epoch() != known.epoch()) => drop(changed?),
-            changed = readiness.wait_for(|now| !now.has_caught_up()) => {
+            changed = heads.wait_for(|head| head.validators.epoch() != validators_at_last_copy.epoch()) => drop(changed?),
+            changed = readiness.wait_for(|state| !state.has_caught_up()) => {
                 changed?;
                 was_behind = true;
             }
-            () = sleep_until(not_before), if was_behind => {}
+            () = sleep_until(next_catch_up_copy_at), if was_behind => {}
         }
     }
 }
 
-/// Returns the peers to ask: the validators that have left, and with `asks_all` others too, validators first.
+/// Returns the peers to ask: first the validators that have left, then, if `asks_all` is set, the
+/// current validators and the other peers.
 fn sources(
     mut peers: Vec<PublicKey>,
-    before: &ValidatorSet,
-    now: &ValidatorSet,
+    previous: &ValidatorSet,
+    current: &ValidatorSet,
     asks_all: bool,
 ) -> Vec<PublicKey> {
-    let has_left = |peer: &PublicKey| before.contains(peer) && !now.contains(peer);
+    let has_left = |peer: &PublicKey| previous.contains(peer) && !current.contains(peer);
+
     peers.retain(|peer| asks_all || has_left(peer));
-    peers.sort_by_key(|peer| (!has_left(peer), !now.contains(peer)));
+    peers.sort_by_key(|peer| (!has_left(peer), !current.contains(peer)));
     peers.truncate(MAX_SOURCES);
     peers
 }

@@ -12,28 +12,35 @@ use rustix::{
 
 use crate::{app, config::Config, registry_link::is_final, resources::is_disk_full};
 
-/// Libraries that log every vote and every connection at `info`; a filter that names them wins.
+/// The base log filter. It quiets libraries that log every vote and every connection at `info`,
+/// unless the configured filter names them.
 const QUIET_LIBRARIES: &str = "info,arc_malachitebft_core_consensus=warn,arc_malachitebft_core_driver=warn,libp2p_gossipsub=error,libp2p_swarm=warn";
 /// Exit code for a wrong configuration.
 const EXIT_CONFIG: u8 = 2;
-/// Most threads of the node's shared runtime; consensus, execution, storage and the HTTP servers have their own.
-const MAX_THREADS: usize = 2;
+/// The most threads of the node's shared runtime. Consensus, execution, storage and the HTTP
+/// servers have their own.
+const MAX_RUNTIME_THREADS: usize = 2;
 
 /// Runs a node to its end. `warnings` about its settings go to its log.
 pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     telemetry::init(config.log_format, QUIET_LIBRARIES, &config.log);
-    // A huge page of which little is used stays resident as a whole. Where this is not possible
-    // (a kernel without huge pages), there is nothing to turn off.
+
+    // Disable huge pages, because one that is barely used still stays resident as a whole. The call
+    // fails on a kernel without huge pages, where there is nothing to turn off.
     let _ = disable_transparent_huge_pages(true);
+
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    if let Err(fault) = open_files() {
+
+    if let Err(fault) = raise_open_file_limit() {
         tracing::error!("{fault}");
         return ExitCode::FAILURE;
     }
+
     let end_message_file = config.end_message_file.clone();
-    let (data_dir, disk_full_code) = (config.data_dir.clone(), config.disk_full_exit_code);
+    let data_dir = config.data_dir.clone();
+    let disk_full_code = config.disk_full_exit_code;
     let outcome = runtime().and_then(|runtime| {
         let outcome = runtime.block_on(app::run(config));
         // Work on blocking threads (a replay, a checkpoint) must not delay the exit: unfinished
@@ -41,56 +48,63 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
         runtime.shutdown_background();
         outcome
     });
+
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let text = error_chain(error.as_ref());
             tracing::error!("{text}");
-            // Engines start what failed again: with exit code 0 they leave it.
+
+            // Container engines restart a process that failed. If the node must stay down, write
+            // the reason to a file and exit with code 0.
             if let Some(file) = end_message_file.filter(|_| is_final(&error)) {
                 match std::fs::write(&file, format!("other_process: {text}")) {
                     Ok(()) => return ExitCode::SUCCESS,
                     Err(error) => tracing::error!(%error, "END_MESSAGE_FILE {}", file.display()),
                 }
             }
-            match error.downcast_ref::<Faults>() {
-                Some(_) => ExitCode::from(EXIT_CONFIG),
-                None if is_disk_full(&error, &data_dir) => ExitCode::from(disk_full_code.get()),
-                None => ExitCode::FAILURE,
+
+            if error.downcast_ref::<Faults>().is_some() {
+                ExitCode::from(EXIT_CONFIG)
+            } else if is_disk_full(&error, &data_dir) {
+                ExitCode::from(disk_full_code.get())
+            } else {
+                ExitCode::FAILURE
             }
         }
     }
 }
 
 /// Files that a node must be allowed to open: its own, some peers, some clients.
-const OPEN_FILES_MIN: u64 = 64;
+const MIN_OPEN_FILES: u64 = 64;
 
 /// The system allows too few open files.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the limit of open files is {0}, and at least {OPEN_FILES_MIN} are needed: raise it (`ulimit -n`)"
+    "the limit of open files is {0}, and at least {MIN_OPEN_FILES} are needed: raise it (`ulimit -n`)"
 )]
 struct TooFewFiles(u64);
 
-/// Raises the limit of open files to what the system allows: the usual one is meant for programs
-/// without clients.
-fn open_files() -> Result<(), TooFewFiles> {
+/// Raises the limit of open files to what the system allows. The default limit is too low for a
+/// server with many clients.
+fn raise_open_file_limit() -> Result<(), TooFewFiles> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     // A limit that cannot be raised is checked below.
     let _ = setrlimit(Resource::Nofile, limit);
     match getrlimit(Resource::Nofile).current {
-        Some(max) if max < OPEN_FILES_MIN => Err(TooFewFiles(max)),
+        Some(max) if max < MIN_OPEN_FILES => Err(TooFewFiles(max)),
         _ => Ok(()),
     }
 }
 
 fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    let cores = thread::available_parallelism().map_or(MAX_THREADS, NonZero::get);
+    let cores = thread::available_parallelism().map_or(MAX_RUNTIME_THREADS, NonZero::get);
     Ok(tokio::runtime::Builder::new_multi_thread()
-        // An idle thread that is woken for a message wakes the next one to look for more. On two cores that one takes the
-        // place of the threads that do the work.
-        .worker_threads((cores / 2).clamp(1, MAX_THREADS))
+        // Use at most half of the cores. An idle thread that is woken for a message wakes another
+        // one to look for more work. On two cores, that second thread would displace the threads
+        // that do the real work.
+        .worker_threads((cores / 2).clamp(1, MAX_RUNTIME_THREADS))
         .enable_all()
         .build()?)
 }

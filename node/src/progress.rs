@@ -1,4 +1,5 @@
-//! Whether this node gets new blocks. Others ask it while no registry is active.
+//! Tracks whether this node gets new blocks. While no registry is active, others learn of a halt
+//! by asking the node.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::ticks;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a halt is reported after its end.
 const PAST_HALT_TTL: Duration = Duration::from_secs(600);
 
@@ -17,71 +18,87 @@ const PAST_HALT_TTL: Duration = Duration::from_secs(600);
 pub(crate) struct BlockProgress {
     /// Whether even an idle chain would have made a block by now.
     pub(crate) is_overdue: bool,
+    /// The current halt, if this node has had no block for longer than the halt threshold.
     pub(crate) halted: Option<Box<ChainHalt>>,
     /// A recent halt of the whole chain.
     pub(crate) past_halt: Option<Box<ChainHalt>>,
 }
 
-/// Runs until it is dropped.
+/// Checks the head periodically, and publishes the result in `progress`. Runs until dropped.
 pub(crate) async fn run(
     chain: Chain,
     progress: watch::Sender<BlockProgress>,
 ) -> anyhow::Result<()> {
-    let mut tick = ticks::every(INTERVAL);
-    let (mut height, mut since) = (chain.head().height(), Instant::now());
-    let (mut unconfirmed, mut past): (Option<Box<ChainHalt>>, _) = (None, None);
+    let mut tick = ticks::every(CHECK_INTERVAL);
+    let mut height = chain.head().height();
+    let mut last_progress_at = Instant::now();
+
+    // A halt that this node saw. It may turn out that only this node was cut off.
+    let mut unconfirmed_halt: Option<Box<ChainHalt>> = None;
+    // A halt of the whole chain that has ended, and when it was confirmed.
+    let mut past_halt: Option<(Instant, Box<ChainHalt>)> = None;
+
     loop {
         tick.tick().await;
         let head = chain.head();
-        let idle_ms = chain.params_above(&head).empty_block_interval_ms;
-        let limit = chain
+        let empty_block_interval_ms = chain.params_above(&head).empty_block_interval_ms;
+        let halt_threshold = chain
             .spec()
             .genesis
             .axolotl()
             .timing
-            .halt_threshold(idle_ms);
+            .halt_threshold(empty_block_interval_ms);
+
         if head.height() != height || chain.lacks_state() {
-            (height, since) = (head.height(), Instant::now());
+            height = head.height();
+            last_progress_at = Instant::now();
         }
-        if let Some(halt) = unconfirmed.take_if(|halt| halt.last_block_height.next() < height) {
-            let (chain, last) = (chain.clone(), halt.last_block_height);
-            if spawn_blocking(move || pause_after(&chain, last)).await? >= Some(limit) {
-                past = Some((Instant::now(), halt));
+
+        // Once two blocks follow a halt, their timestamps show whether the whole chain had halted.
+        if let Some(halt) = unconfirmed_halt.take_if(|halt| halt.last_block_height.next() < height)
+        {
+            let chain = chain.clone();
+            let last_height = halt.last_block_height;
+            let pause = spawn_blocking(move || pause_after(&chain, last_height)).await?;
+            if pause >= Some(halt_threshold) {
+                past_halt = Some((Instant::now(), halt));
             }
         }
-        past.take_if(|(ended, _)| ended.elapsed() > PAST_HALT_TTL);
-        let age = since.elapsed();
-        let halted = (age >= limit).then(|| {
+        past_halt.take_if(|(ended_at, _)| ended_at.elapsed() > PAST_HALT_TTL);
+
+        let time_without_block = last_progress_at.elapsed();
+        let halted = (time_without_block >= halt_threshold).then(|| {
             Box::new(ChainHalt {
                 last_block_height: height,
-                seconds_without_block: age.as_secs(),
+                seconds_without_block: time_without_block.as_secs(),
                 advice: None,
             })
         });
-        unconfirmed = halted.clone().or(unconfirmed);
+        unconfirmed_halt = halted.clone().or(unconfirmed_halt);
+
         progress.send_replace(BlockProgress {
-            is_overdue: age > Duration::from_millis(idle_ms) + INTERVAL,
+            is_overdue: time_without_block
+                > Duration::from_millis(empty_block_interval_ms) + CHECK_INTERVAL,
             halted,
-            past_halt: past.clone().map(|(_, halt)| halt),
+            past_halt: past_halt.clone().map(|(_, halt)| halt),
         });
     }
 }
 
-/// Returns the pause that timestamps show after a block: a node that was only cut off finds none. The next block may have been
-/// proposed before the halt.
-fn pause_after(chain: &Chain, last: Height) -> Option<Duration> {
-    let time = |offset| {
-        Some(
-            chain
-                .block(Height(last.0 + offset))
-                .ok()??
-                .block
-                .header
-                .timestamp,
-        )
+/// Returns how long the chain paused after the block at `last_height`, according to block
+/// timestamps. A node that was only cut off finds no long pause.
+fn pause_after(chain: &Chain, last_height: Height) -> Option<Duration> {
+    let timestamp_at = |offset: u64| {
+        let stored = chain.block(Height(last_height.0 + offset)).ok()??;
+        Some(stored.block.header.timestamp)
     };
-    let (before, next, after) = (time(0)?, time(1)?, time(2)?);
-    Some(Duration::from_secs(
-        next.saturating_sub(before).max(after.saturating_sub(next)),
-    ))
+    let last = timestamp_at(0)?;
+    let next = timestamp_at(1)?;
+    let after_next = timestamp_at(2)?;
+
+    // Take the longer of two gaps, because the next block may have been proposed before the halt.
+    let pause_secs = next
+        .saturating_sub(last)
+        .max(after_next.saturating_sub(next));
+    Some(Duration::from_secs(pause_secs))
 }

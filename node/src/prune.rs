@@ -1,7 +1,8 @@
 //! Drops old blocks, where the settings say so, once no other node needs them.
 //!
-//! `HISTORY_BLOCKS` prunes on a timer. `DATA_BUDGET` prunes once for each permit of the registry, so a silent registry means no
-//! pruning. The same task makes the promise of a full copy, which therefore never overlaps with pruning.
+//! `HISTORY_BLOCKS` prunes on a timer. `DATA_BUDGET` prunes once for each permit from the
+//! registry, so nothing is pruned while the registry is silent. The same task makes the promise to
+//! be a full copy (to keep every block), so that the promise never overlaps with pruning.
 
 use std::{
     collections::BTreeMap,
@@ -22,32 +23,37 @@ use tokio::{
 
 use crate::{config::Retention, history::HistoryRequest, node::Node};
 
-/// Time between two looks. Blocks go in segments of 256 MiB, which take minutes to fill at least.
-const INTERVAL: Duration = Duration::from_secs(60);
-/// Time between two measurements of the data under a budget: backfilling overshoots by what it writes meanwhile.
+/// The interval of pruning by `HISTORY_BLOCKS`. Blocks are dropped in segments of 256 MiB, which
+/// take at least minutes to fill.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval at which the data directory is measured if there is a budget. It is short because
+/// backfill overshoots the budget by what it writes between two measurements.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the node ends.
+/// Prunes, and serves the registry's requests about old blocks, until the node stops.
 pub(crate) async fn run(
     node: Arc<Node>,
     mut requests: mpsc::Receiver<HistoryRequest>,
 ) -> anyhow::Result<()> {
     let mut pruner = Pruner {
         node,
-        started: Instant::now(),
-        heads: KnownHeads::new(Duration::ZERO),
+        started_at: Instant::now(),
+        validator_heads: KnownHeads::new(Duration::ZERO),
     };
-    let (mut look, mut measure) = (interval(INTERVAL), interval(MEASURE_INTERVAL));
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    measure.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    let mut prune_timer = interval(PRUNE_INTERVAL);
+    prune_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut measure_timer = interval(MEASURE_INTERVAL);
+    measure_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let has_budget = pruner.node.history.budget().is_some();
+
     loop {
         tokio::select! {
-            _ = look.tick() => pruner.keep_blocks().await?,
-            _ = measure.tick(), if has_budget => pruner.measure().await?,
+            _ = prune_timer.tick() => pruner.apply_block_limit().await?,
+            _ = measure_timer.tick(), if has_budget => pruner.measure().await?,
             Some(request) = requests.recv() => match request {
                 HistoryRequest::Keep => pruner.promise().await?,
-                HistoryRequest::Prune { below, copies } => pruner.meet_budget(below, &copies).await?,
+                HistoryRequest::Prune { below, copies } => pruner.apply_data_budget(below, &copies).await?,
             },
         }
     }
@@ -55,26 +61,34 @@ pub(crate) async fn run(
 
 struct Pruner {
     node: Arc<Node>,
-    started: Instant,
-    heads: KnownHeads,
+    started_at: Instant,
+    validator_heads: KnownHeads,
 }
 
 impl Pruner {
-    /// Applies `HISTORY_BLOCKS`. Under a budget it only notes how far the validators are.
-    async fn keep_blocks(&mut self) -> anyhow::Result<()> {
-        let (Some(needed), Retention::Blocks(keep)) =
-            (self.needed(), self.node.history.retention())
-        else {
+    /// Applies `HISTORY_BLOCKS`. With a data budget, only records the heads of the validators.
+    async fn apply_block_limit(&mut self) -> anyhow::Result<()> {
+        let Some(needed) = self.lowest_needed_height() else {
             return Ok(());
         };
+        let Retention::Blocks(retained_blocks) = self.node.history.retention() else {
+            return Ok(());
+        };
+
         let chain = self.node.chain.clone();
-        let pruned = spawn_blocking(move || prune_blocks(&chain, keep, needed));
+        let pruned = spawn_blocking(move || prune_blocks(&chain, retained_blocks, needed));
         Ok(pruned.await.context("pruning old blocks panicked")??)
     }
 
-    /// Applies `DATA_BUDGET`, as far as a permit allows.
-    async fn meet_budget(&mut self, below: Height, copies: &[PublicKey]) -> anyhow::Result<()> {
+    /// Applies `DATA_BUDGET`, as far as the registry's permit allows. The permit covers the blocks
+    /// under `below`, and names the full `copies` that hold them.
+    async fn apply_data_budget(
+        &mut self,
+        below: Height,
+        copies: &[PublicKey],
+    ) -> anyhow::Result<()> {
         self.measure().await?;
+
         let history = &self.node.history;
         let excess = history.budget().map_or(0, |budget| budget.excess_bytes());
         let permitted = prunable_below(
@@ -82,12 +96,17 @@ impl Pruner {
             history.is_full_copy(),
             below,
             copies,
-            &self.peers(),
+            &self.peer_block_ranges(),
         );
-        let (1.., Some(permitted), Some(needed)) = (excess, permitted, self.needed()) else {
+
+        // Prune only if the budget is exceeded, the permit holds, and the validators' needs are
+        // known.
+        let (1.., Some(permitted), Some(needed)) = (excess, permitted, self.lowest_needed_height())
+        else {
             tracing::debug!(excess, ?permitted, "not pruning now");
             return Ok(());
         };
+
         let chain = self.node.chain.clone();
         let pruned = spawn_blocking(move || prune_bytes(&chain, excess, permitted.min(needed)));
         Ok(pruned.await.context("pruning old blocks panicked")??)
@@ -104,30 +123,42 @@ impl Pruner {
     }
 
     /// Returns the heights that each connected peer holds.
-    fn peers(&self) -> BTreeMap<PublicKey, RangeInclusive<Height>> {
+    fn peer_block_ranges(&self) -> BTreeMap<PublicKey, RangeInclusive<Height>> {
         let peers = self.node.network.peers();
-        let connected = peers.iter().filter(|peer| peer.connected);
-        let held = connected.filter_map(|peer| {
-            let status = peer.status.as_ref()?;
-            Some((peer.key, status.oldest..=status.height))
-        });
-        held.collect()
+        peers
+            .iter()
+            .filter(|peer| peer.connected)
+            .filter_map(|peer| {
+                let status = peer.status.as_ref()?;
+                Some((peer.key, status.oldest..=status.height))
+            })
+            .collect()
     }
 
     /// Returns the lowest height that a validator may still need; `None` while that is unknown.
-    fn needed(&mut self) -> Option<Height> {
+    fn lowest_needed_height(&mut self) -> Option<Height> {
         let head = self.node.chain.head();
+
         // No validator fetches from a follower.
         if self.node.follower.is_some() {
             return Some(head.height());
         }
-        let sets = [Some(&*head.validators), head.previous_validators.as_deref()];
+
+        let validator_sets = [Some(&*head.validators), head.previous_validators.as_deref()];
         if self.node.history.budget().is_some() {
-            self.heads.forget_replaced(&sets);
+            self.validator_heads.forget_replaced(&validator_sets);
         }
-        let peers = self.peers().into_iter();
-        let reports = peers.map(|(key, held)| (key, *held.end())).collect();
-        self.heads
-            .lowest_needed_height(self.started.elapsed(), &self.node.key, &sets, &reports)
+
+        let peer_heads = self
+            .peer_block_ranges()
+            .into_iter()
+            .map(|(key, held)| (key, *held.end()))
+            .collect();
+        self.validator_heads.lowest_needed_height(
+            self.started_at.elapsed(),
+            &self.node.key,
+            &validator_sets,
+            &peer_heads,
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Repairs damaged blocks as soon as they are noted: from the consensus log, or else from other sources. Restores lost receipts, too.
+//! Repairs damaged blocks as soon as they are found, from the consensus log if possible, and
+//! otherwise from other sources such as peers. Also restores lost receipts.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -17,77 +18,95 @@ use axolotl_engine::{
 use axolotl_network::{Fault, speed::MinSpeed};
 use tokio::time::timeout;
 
-/// First and longest pause before the peers are asked again for a block that none of them gave.
-const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(60));
+/// First pause before the peers are asked again for a block that none of them provided.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between retries doubles up to this limit.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Interval at which the sources are asked for lost receipts.
 const RECEIPTS_INTERVAL: Duration = Duration::from_secs(5);
-/// Pause between two blocks whose receipts are asked for: a peer bans a node that exceeds its rate.
+/// Pause between requests for receipts, because a peer bans a node that exceeds its rate limit.
 const RECEIPTS_PAUSE: Duration = Duration::from_millis(25);
 
-/// Runs until the node ends, or its disk fails.
+/// Repairs damaged blocks until the node exits or its disk fails.
 pub(crate) async fn run(
     chain: Chain,
     sources: ChainDataSources,
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut pause) = (chain.repairs().subscribe_damaged(), RETRY.0);
-    // Blocks that await a retry, and have been logged.
-    let mut logged = BTreeSet::new();
+    let mut damaged = chain.repairs().subscribe_damaged();
+    let mut pause = FIRST_RETRY_PAUSE;
+    // Damaged blocks that have been logged and await a retry.
+    let mut logged_heights = BTreeSet::new();
     loop {
-        let found = damaged.wait_for(|now| !now.is_empty()).await;
+        let found = damaged.wait_for(|heights| !heights.is_empty()).await;
         let found = found.context("the chain is gone")?.clone();
-        if let Some(height) = found.difference(&logged).next() {
+        if let Some(height) = found.difference(&logged_heights).next() {
             tracing::error!(%height, blocks = found.len(), "a block is damaged in the block log; repairing it");
         }
+
         let dir = consensus_dir.clone();
-        blocking(&chain, move |chain| repair_from_log(chain, &dir)).await??;
-        // Upwards, since the proof of a block is verified by the block that began its epoch.
-        let noted = damaged.borrow().clone();
-        for &height in &noted {
-            // A noted block may have been pruned or fetched meanwhile.
-            if is_damaged(&chain, height).await? {
-                from_sources(&chain, &sources, height).await?;
+        run_blocking(&chain, move |chain| repair_from_log(chain, &dir)).await??;
+
+        // Fetch the rest in ascending order, because verifying a block's proof needs the block that
+        // started its epoch.
+        let heights_to_fetch = damaged.borrow().clone();
+        for &height in &heights_to_fetch {
+            // The block may have been pruned or fetched meanwhile.
+            if check_for_damage(&chain, height).await? {
+                repair_from_sources(&chain, &sources, height).await?;
             }
         }
-        // Only so many blocks are noted at a time, and a long stretch of damage continues beyond them.
-        let ends = noted.first().zip(noted.last());
-        for height in ends
-            .into_iter()
-            .flat_map(|(first, last)| [Height(first.0 - 1), last.next()])
-        {
-            is_damaged(&chain, height).await?;
+
+        // The list of damaged blocks is bounded, so a long damaged range may extend beyond it.
+        // Reading the block on either side adds that block to the list if it is damaged too.
+        if let Some((first, last)) = heights_to_fetch.first().zip(heights_to_fetch.last()) {
+            for height in [Height(first.0 - 1), last.next()] {
+                check_for_damage(&chain, height).await?;
+            }
         }
-        logged = found.intersection(&damaged.borrow()).copied().collect();
-        let left = damaged.borrow().intersection(&noted).next().copied();
-        let Some(height) = left else {
-            pause = RETRY.0;
+
+        logged_heights = found.intersection(&damaged.borrow()).copied().collect();
+        let first_unrepaired = damaged
+            .borrow()
+            .intersection(&heights_to_fetch)
+            .next()
+            .copied();
+        let Some(height) = first_unrepaired else {
+            pause = FIRST_RETRY_PAUSE;
             continue;
         };
+
+        // Retry after the pause, or as soon as another block is found to be damaged.
         tracing::warn!(%height, "no peer provided the damaged block; retrying");
-        drop(timeout(pause, damaged.wait_for(|now| !now.is_subset(&noted))).await);
-        pause = (2 * pause).min(RETRY.1);
+        let new_damage = damaged.wait_for(|heights| !heights.is_subset(&heights_to_fetch));
+        drop(timeout(pause, new_damage).await);
+        pause = (2 * pause).min(MAX_RETRY_PAUSE);
     }
 }
 
-/// Fetches the receipts of blocks that were stored without them, once a source has them. Runs until the node ends, or its disk fails.
+/// Fetches the receipts of blocks that were stored without them, once a source has them. Runs until
+/// the node exits or its disk fails.
 pub(crate) async fn restore_receipts(
     chain: Chain,
     sources: ChainDataSources,
 ) -> anyhow::Result<()> {
     loop {
         tokio::time::sleep(RECEIPTS_INTERVAL).await;
-        let mut left = chain.repairs().without_receipts();
-        // Steps grow after each miss, so that a long stretch that no source has costs few requests.
+
+        let mut remaining_blocks = chain.repairs().without_receipts();
+        // The step doubles after each miss, so that a long range that no source has costs few
+        // requests.
         let mut step = 1;
-        while !left.is_empty() {
-            let among = left.clone();
-            let found = blocking(&chain, move |chain| {
-                chain.repairs().find_without_receipts(&among)
+        while !remaining_blocks.is_empty() {
+            let blocks_to_search = remaining_blocks.clone();
+            let next_height = run_blocking(&chain, move |chain| {
+                chain.repairs().find_without_receipts(&blocks_to_search)
             })
             .await??;
-            let Some(height) = found else {
+            let Some(height) = next_height else {
                 break;
             };
+
             let offers = sources
                 .offers()
                 .into_iter()
@@ -96,26 +115,28 @@ pub(crate) async fn restore_receipts(
             let mut candidates = Candidates::new(offers.map(|offer| offer.source));
             while let Some((source, found)) = candidates.next_copy(&chain, &sources, height).await {
                 if found.receipts.is_some() {
-                    is_restored = offer(&chain, &*source, height, found).await?;
+                    is_restored = try_replace_block(&chain, &*source, height, found).await?;
                 }
                 if is_restored {
                     tracing::info!(%height, %source, "restored the receipts of a block");
                     break;
                 }
             }
+
+            // Continue downwards, and skip more blocks the more misses there were in a row.
             step = if is_restored { 1 } else { 2 * step };
-            let asked = Height(height.0.saturating_sub(step / 4));
-            left = chain
+            let lowest_skipped = Height(height.0.saturating_sub(step / 4));
+            remaining_blocks = chain
                 .repairs()
                 .without_receipts()
-                .intersection(&left)
-                .without(&BlockRanges::of(asked, Height(u64::MAX)));
+                .intersection(&remaining_blocks)
+                .without(&BlockRanges::of(lowest_skipped, Height(u64::MAX)));
             tokio::time::sleep(RECEIPTS_PAUSE).await;
         }
     }
 }
 
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     chain: &Chain,
     work: impl FnOnce(&Chain) -> T + Send + 'static,
 ) -> anyhow::Result<T> {
@@ -125,34 +146,37 @@ async fn blocking<T: Send + 'static>(
         .context("repairing the block log panicked")
 }
 
-/// Reads a block, which updates the list of damaged ones.
-async fn is_damaged(chain: &Chain, height: Height) -> anyhow::Result<bool> {
-    let read = blocking(chain, move |chain| {
+/// Reads a block and returns whether it is damaged. This also updates the list of damaged blocks.
+async fn check_for_damage(chain: &Chain, height: Height) -> anyhow::Result<bool> {
+    let outcome = run_blocking(chain, move |chain| {
         BlockLogScrub::at(chain.clone(), height).step()
     })
     .await??;
-    Ok(read == BlockScrubOutcome::Damaged(height))
+    Ok(outcome == BlockScrubOutcome::Damaged(height))
 }
 
-/// Asks each source for a block, and prefers a copy with receipts.
-async fn from_sources(
+/// Asks each source for a block to replace the damaged one, and prefers a copy with receipts.
+async fn repair_from_sources(
     chain: &Chain,
     sources: &ChainDataSources,
     height: Height,
 ) -> anyhow::Result<()> {
     let mut without_receipts = None;
-    // Also those that claim only newer blocks: every node has the blocks that begin epochs.
+
+    // Ask even the sources that offer only newer blocks, because every node keeps the blocks that
+    // start epochs.
     let mut candidates = Candidates::new(sources.offers().into_iter().map(|offer| offer.source));
     while let Some((source, found)) = candidates.next_copy(chain, sources, height).await {
         if found.receipts.is_none() {
             without_receipts.get_or_insert((source, found));
-        } else if offer(chain, &*source, height, found).await? {
+        } else if try_replace_block(chain, &*source, height, found).await? {
             tracing::info!(%height, peer = %source, "a damaged block was replaced");
             return Ok(());
         }
     }
+
     if let Some((source, found)) = without_receipts
-        && offer(chain, &*source, height, found).await?
+        && try_replace_block(chain, &*source, height, found).await?
     {
         tracing::warn!(%height, peer = %source, "a damaged block was replaced, but no peer has its receipts");
     }
@@ -172,7 +196,7 @@ impl Candidates {
     }
 
     /// Returns the next copy of a block that a source delivers. A slow source is asked again after
-    /// the others, at a lower speed: it may have the only copy, or this node's line may be slow.
+    /// the others, at a lower speed: it may have the only copy, or this node's link may be slow.
     async fn next_copy(
         &mut self,
         chain: &Chain,
@@ -211,21 +235,23 @@ async fn fetch(
     Some(found)
 }
 
-/// Replaces the stored block, unless the source gave another one.
-async fn offer(
+/// Replaces the stored block with `found`, unless the source sent a different block. Returns
+/// whether the block was replaced.
+async fn try_replace_block(
     chain: &Chain,
     source: &dyn ChainDataSource,
     height: Height,
     found: UnverifiedBlock,
 ) -> anyhow::Result<bool> {
-    match blocking(chain, move |chain| chain.repairs().repair(height, &found)).await? {
+    match run_blocking(chain, move |chain| chain.repairs().repair(height, &found)).await? {
         Ok(()) => Ok(true),
         Err(error @ StorageError::Repair { .. }) => {
             tracing::warn!(peer = %source, %error, "a peer sent an invalid replacement for a damaged block");
             source.charge(Fault::InvalidBlock);
             Ok(false)
         }
-        // The block that began this epoch is noted now, and comes first in the next round.
+        // The block that started this epoch is damaged too. The failed attempt has added it to the
+        // list, so the next pass repairs it first.
         Err(StorageError::Damaged { .. }) => Ok(false),
         Err(error) => Err(error.into()),
     }

@@ -1,4 +1,4 @@
-//! Reads what this process uses of its machine.
+//! Measures this process's use of CPU, memory and disk.
 
 use std::{
     io,
@@ -15,77 +15,81 @@ use rustix::fs::StatVfs;
 
 use crate::metrics::data_bytes;
 
-/// Shortest time between two readings: a heartbeat that a change triggered repeats the last one, since the CPU time of a
-/// few milliseconds says nothing.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Shortest time between two readings. An early heartbeat repeats the last reading, because CPU use
+/// over a few milliseconds is meaningless.
+const MIN_READING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reads the resources.
+/// Measures the node's resource usage for its heartbeats.
 #[derive(Debug)]
 pub(crate) struct ResourceMeter {
     data_dir: PathBuf,
     finality: FinalityTimes,
     reads: ReadTimes,
-    last: Mutex<Reading>,
+    last_reading: Mutex<Reading>,
 }
 
 #[derive(Debug)]
 struct Reading {
-    at: Instant,
-    cpu: Duration,
-    found: Option<NodeResourceUsage>,
+    taken_at: Instant,
+    total_cpu_time: Duration,
+    usage: Option<NodeResourceUsage>,
 }
 
 impl ResourceMeter {
-    /// Measures this process from now on.
+    /// Starts measuring this process.
     pub(crate) fn new(data_dir: PathBuf, finality: FinalityTimes, reads: ReadTimes) -> Self {
-        let last = Reading {
-            at: Instant::now(),
-            cpu: proc_fs::cpu_time(std::process::id()).unwrap_or_default(),
-            found: None,
+        let baseline = Reading {
+            taken_at: Instant::now(),
+            total_cpu_time: proc_fs::cpu_time(std::process::id()).unwrap_or_default(),
+            usage: None,
         };
         Self {
             data_dir,
             finality,
             reads,
-            last: Mutex::new(last),
+            last_reading: Mutex::new(baseline),
         }
     }
 
-    /// Makes the next reading a fresh one.
+    /// Discards the cached reading, so that the next one is fresh.
     pub(crate) fn expire(&self) {
-        self.last.lock().found = None;
+        self.last_reading.lock().usage = None;
     }
 
-    /// Returns the resources; `None` where the system does not show them. A node on a full disk may not live for a second,
-    /// so the first reading does not wait.
+    /// Returns the resource usage, or `None` if the system does not report it.
+    ///
+    /// The first reading does not wait for [`MIN_READING_INTERVAL`], because a node on a full disk
+    /// may exit sooner than that.
     pub(crate) fn read(&self) -> Option<NodeResourceUsage> {
-        let mut last = self.last.lock();
+        let mut last = self.last_reading.lock();
         let now = Instant::now();
-        let time = now.saturating_duration_since(last.at);
-        if time < PAUSE && last.found.is_some() {
-            return last.found;
+        let elapsed = now.saturating_duration_since(last.taken_at);
+        if elapsed < MIN_READING_INTERVAL && last.usage.is_some() {
+            return last.usage;
         }
-        let time = time.max(PAUSE);
+
+        let period = elapsed.max(MIN_READING_INTERVAL);
         let pid = std::process::id();
-        let cpu = proc_fs::cpu_time(pid)?;
-        let used = cpu.saturating_sub(last.cpu);
-        let percent = 100 * used.as_millis() / time.as_millis();
+        let total_cpu_time = proc_fs::cpu_time(pid)?;
+        let cpu_time_in_period = total_cpu_time.saturating_sub(last.total_cpu_time);
+        let percent = 100 * cpu_time_in_period.as_millis() / period.as_millis();
+
         let disk = rustix::fs::statvfs(&self.data_dir).ok()?;
         *last = Reading {
-            at: now,
-            cpu,
-            found: Some(NodeResourceUsage {
+            taken_at: now,
+            total_cpu_time,
+            usage: Some(NodeResourceUsage {
                 cpu_percent: u32::try_from(percent).unwrap_or(u32::MAX),
                 memory_bytes: proc_fs::resident_bytes(pid)?,
                 disk_free_bytes: usable_bytes(&disk),
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
                 disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
                 data_directory_bytes: data_bytes(&self.data_dir),
-                read_load: self.reads.take(time),
+                read_load: self.reads.take(period),
                 finality_latency: self.finality.summary(now),
             }),
         };
-        last.found
+        last.usage
     }
 }
 
@@ -104,7 +108,7 @@ fn usable_bytes(disk: &StatVfs) -> u64 {
 /// Free space below which a disk counts as full: a write fails a little before none is left.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
-/// Returns the space on the disk with this directory, where the system shows it.
+/// Returns the space on the disk that holds `directory`, if the system reports it.
 pub(crate) fn disk_space(directory: &Path) -> Option<DiskSpace> {
     let disk = rustix::fs::statvfs(directory).ok()?;
     Some(DiskSpace {
@@ -113,13 +117,16 @@ pub(crate) fn disk_space(directory: &Path) -> Option<DiskSpace> {
     })
 }
 
-/// Whether a node failed for lack of space. Not every error carries its cause, so the disk is checked too.
+/// Returns whether a node failed for lack of space. Not every error carries its cause, so this also
+/// checks the disk itself.
 pub(crate) fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
-    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
-    let mut causes = error
+    let full_disk_kinds = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+    let is_full_disk_error = error
         .chain()
-        .filter_map(|cause| cause.downcast_ref::<io::Error>());
-    causes.any(|cause| full.contains(&cause.kind()))
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| full_disk_kinds.contains(&cause.kind()));
+
+    is_full_disk_error
         || rustix::fs::statvfs(data_dir)
             .is_ok_and(|disk| disk.f_blocks > 0 && usable_bytes(&disk) < MIN_FREE_BYTES)
 }

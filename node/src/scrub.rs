@@ -1,8 +1,11 @@
-//! Reads the block log through in the background, and notes damaged blocks for their [repair](crate::repair). Then it reads the state
-//! store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis document is
-//! checked, too.
+//! Checks the node's data for corruption in the background.
 //!
-//! A pass runs once per `SCRUB_INTERVAL`, slowly. Damage seldom comes alone, so a new damaged block starts one at once.
+//! A pass reads the whole block log, and marks damaged blocks for [repair](crate::repair). It then
+//! reads the state store, to find damage before a block or a client needs the damaged data. Damage
+//! in the state store stops the node. The genesis document is checked too.
+//!
+//! A pass runs slowly, once per `SCRUB_INTERVAL`. Damage seldom comes alone, so a newly damaged
+//! block starts a pass at once.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -13,55 +16,68 @@ use axolotl_common::Height;
 use axolotl_storage::DataDir;
 use tokio::time::Instant;
 
-/// The first pass begins this long after the start, if the interval is longer: a node that is restarted every day is
-/// checked, too.
-const FIRST: Duration = Duration::from_secs(600);
+/// The longest delay between startup and the first pass. With a full interval instead, a node that
+/// is restarted every day might never be checked.
+const MAX_FIRST_PASS_DELAY: Duration = Duration::from_secs(600);
 /// Bytes that are read before the next pause.
 const BATCH_BYTES: usize = 1 << 20;
-/// Pause between two batches: at most 4 MiB are read in a second, which takes a few per cent of a core.
-const PAUSE: Duration = Duration::from_millis(250);
-/// How long a node may run on after a reader has met damage in the state store.
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between two batches. It limits reading to 4 MiB per second, which takes a few per cent of
+/// a core.
+const BATCH_PAUSE: Duration = Duration::from_millis(250);
+/// How long a node may keep running after a read has found damage in the state store.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
-/// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
+/// Fails once any read has found damage in the state store.
+///
+/// A damaged store serves only what it has cached, and a quiet chain may need nothing else for a
+/// long time. Without this check, the node would look healthy while calls fail.
 pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
-    let mut tick = crate::ticks::every(WATCH_INTERVAL);
+    let mut tick = crate::ticks::every(STORE_CHECK_INTERVAL);
     loop {
         tick.tick().await;
         chain.repairs().check_store()?;
     }
 }
 
-/// Runs until the node ends, or its disk fails.
+/// Runs a pass every `interval`, and after new damage, until the node exits or its disk fails.
 pub(crate) async fn run(
     chain: Chain,
     data: Arc<DataDir>,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut known) = (chain.repairs().subscribe_damaged(), BTreeSet::new());
-    let mut due = Instant::now() + interval.min(FIRST);
-    // A repair may be over before this task looks, so the time of the last find counts too.
-    let mut found = None;
+    let mut damaged = chain.repairs().subscribe_damaged();
+    let mut known_damaged_heights = BTreeSet::new();
+    let mut next_pass_at = Instant::now() + interval.min(MAX_FIRST_PASS_DELAY);
+    // A block may be repaired before this task sees it in the list, so also track when damage was
+    // last found.
+    let mut known_damage_found_at = None;
     loop {
-        let is_news = |now: &BTreeSet<Height>| {
-            !now.is_subset(&known)
-                || (known.is_empty() && chain.repairs().damage_found_at() != found)
+        let is_new_damage = |heights: &BTreeSet<Height>| {
+            !heights.is_subset(&known_damaged_heights)
+                || (known_damaged_heights.is_empty()
+                    && chain.repairs().damage_found_at() != known_damage_found_at)
         };
-        let noticed = async { damaged.wait_for(is_news).await.map(drop) };
+        let new_damage = async { damaged.wait_for(is_new_damage).await.map(drop) };
         tokio::select! {
-            () = tokio::time::sleep_until(due) => read_genesis(Arc::clone(&data)).await?,
-            noticed = noticed => noticed.context("the chain is gone")?,
+            () = tokio::time::sleep_until(next_pass_at) => read_genesis(Arc::clone(&data)).await?,
+            outcome = new_damage => outcome.context("the chain is gone")?,
         }
+
         read_blocks(&chain).await?;
-        (known, found) = (damaged.borrow().clone(), chain.repairs().damage_found_at());
+
+        // The list stays locked until the end of this statement, and so while the time is read.
+        (known_damaged_heights, known_damage_found_at) =
+            (damaged.borrow().clone(), chain.repairs().damage_found_at());
+
         read_store(&chain).await?;
-        due = Instant::now() + interval;
+        next_pass_at = Instant::now() + interval;
     }
 }
 
-/// Reports a damaged genesis document; the next start refuses it. The node runs on: it votes without the file, and an edit of
-/// it on all machines must not stop the chain.
+/// Checks the genesis document, and logs an error if it is damaged. The next start will refuse it.
+///
+/// The node keeps running, because it votes without the file, and an edit of the file on all
+/// machines must not stop the chain.
 async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
     let read = tokio::task::spawn_blocking(move || data.scrub_genesis());
     if let Err(error) = read.await.context("checking the genesis panicked")? {
@@ -70,19 +86,18 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads every block once; at full speed while one is damaged.
+/// Reads every block once. Skips the pauses while any block is known to be damaged.
 async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut scrub) = (
-        chain.repairs().subscribe_damaged(),
-        BlockLogScrub::new(chain.clone()),
-    );
+    let damaged = chain.repairs().subscribe_damaged();
+    let mut scrub = BlockLogScrub::new(chain.clone());
     loop {
-        let read = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
-        let (read, back) = read.await.context("checking the block log panicked")?;
-        scrub = back;
-        match read? {
+        let task = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
+        let (outcome, advanced_scrub) = task.await.context("checking the block log panicked")?;
+        scrub = advanced_scrub;
+
+        match outcome? {
             BlockScrubOutcome::Intact(_) if damaged.borrow().is_empty() => {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(BATCH_PAUSE).await;
             }
             BlockScrubOutcome::Intact(_) => {}
             BlockScrubOutcome::Damaged(_) => scrub.skip(),
@@ -91,9 +106,11 @@ async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
     }
 }
 
-/// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
+/// Reads the state store once, at the same pace as the blocks. That can take hours, so it stops
+/// early when a block needs repair.
 async fn read_store(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut cursor) = (chain.repairs().subscribe_damaged(), ScrubCursor::default());
+    let damaged = chain.repairs().subscribe_damaged();
+    let mut cursor = ScrubCursor::default();
     while damaged.borrow().is_empty() {
         let chain = chain.clone();
         let read =
@@ -103,12 +120,12 @@ async fn read_store(chain: &Chain) -> anyhow::Result<()> {
             break;
         };
         cursor = next;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(BATCH_PAUSE).await;
     }
     Ok(())
 }
 
-/// Reads blocks until there is something to do, or enough for now.
+/// Reads blocks until one is damaged, the log ends, or [`BATCH_BYTES`] have been read.
 fn read_batch(scrub: &mut BlockLogScrub) -> Result<BlockScrubOutcome, StorageError> {
     let mut bytes = 0;
     loop {

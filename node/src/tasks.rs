@@ -1,9 +1,10 @@
-//! Tasks whose end their owner waits for.
+//! A set of tasks whose owner waits for them to end.
 
 use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
 
-/// A `JoinSet` of boxed tasks: unboxed, each would have its own copy of tokio's task code. Dropping it aborts them.
+/// A `JoinSet` of boxed tasks. Without boxing, the compiler would generate a copy of tokio's task
+/// code for each of them. Dropping the set aborts the tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks(JoinSet<anyhow::Result<()>>);
 
@@ -16,7 +17,7 @@ impl Tasks {
         self.0.spawn(task);
     }
 
-    /// Waits for one task to end; `None` when there is none.
+    /// Waits for one task to end. Returns `None` if the set is empty.
     pub(crate) async fn join_next(&mut self) -> Option<Result<anyhow::Result<()>, JoinError>> {
         self.0.join_next().await
     }

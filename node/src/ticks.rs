@@ -1,4 +1,5 @@
-//! Timers for periodic checks that share their wake-ups: waking a thread costs more than most checks.
+//! Timers for periodic checks. They tick at the same instants so that they share wake-ups, because
+//! waking a thread costs more than most checks.
 
 use std::{sync::LazyLock, time::Duration};
 
@@ -6,7 +7,8 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Returns a timer that ticks at once, and then at multiples of `period` from an origin that all such timers share.
+/// Returns a timer that ticks at once, and then at multiples of `period` from an origin that all
+/// such timers share.
 pub(crate) fn every(period: Duration) -> Interval {
     let mut timer = interval_at(*ORIGIN, period);
     timer.set_missed_tick_behavior(MissedTickBehavior::Skip);

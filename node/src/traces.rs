@@ -1,5 +1,5 @@
-//! Sends the spans of this node to a collector, and adds its own steps to the trace of a node that joins. The registry begins
-//! that trace (`registry/src/traces.rs`).
+//! Sends this node's spans to a collector. A joining node also adds its own steps to the trace of
+//! its join, which the registry starts (`registry/src/traces.rs`).
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -10,10 +10,10 @@ use tokio::sync::watch;
 
 use crate::{admin::Readiness, node::Node};
 
-/// Returns the task that sends spans until the node ends. The process began at `started`.
+/// Returns the task that sends spans until the node exits. `started` is the process's start time.
 ///
 /// # Errors
-/// When the HTTP client cannot be made.
+/// When the HTTP client cannot be created.
 pub(crate) fn run(
     collector: &Url,
     spans: Spans,
@@ -24,26 +24,30 @@ pub(crate) fn run(
     let label = node.label.subscribe();
     let exporter = Exporter::new(collector, spans.clone(), "axolotl-node", label)?;
     Ok(async move {
-        tokio::join!(exporter.run(), join(node, spans, started, readiness));
+        tokio::join!(exporter.run(), trace_join(node, spans, started, readiness));
         Ok(())
     })
 }
 
-/// Reports the steps of a new node on its way to a seat. One that starts again with its data does not join.
-async fn join(
+/// Records a span for each step of a new node on its way to a seat. Records nothing for a node that
+/// restarts with its data, or that is a validator already.
+async fn trace_join(
     node: Arc<Node>,
     spans: Spans,
     started: SystemTime,
     mut readiness: watch::Receiver<Readiness>,
 ) {
-    if node.incarnation > 1 || node.chain.head().validators.contains(&node.key) {
+    let is_restart = node.incarnation > 1;
+    if is_restart || node.chain.head().validators.contains(&node.key) {
         return;
     }
+
     let trace = node
         .label()
         .join_trace(&node.chain.spec().chain.genesis_hash)
         .0;
-    let report = |stage: Stage, start: SystemTime| {
+    // Records a span that ends at this moment, and returns its end as the start of the next span.
+    let record_span = |stage: Stage, start: SystemTime| {
         let end = SystemTime::now();
         spans.push(Span {
             trace,
@@ -54,15 +58,18 @@ async fn join(
         });
         end
     };
-    let registered = report(Stage::Registration, started);
+
+    let registered_at = record_span(Stage::Registration, started);
+
     let caught_up = readiness.wait_for(|readiness| *readiness == Readiness::Ready);
     if caught_up.await.is_err() {
         return;
     }
-    let caught_up = report(Stage::CatchUp, registered);
+    let caught_up_at = record_span(Stage::CatchUp, registered_at);
+
     let mut heads = node.chain.subscribe();
     let seated = heads.wait_for(|head| head.validators.contains(&node.key));
     if seated.await.is_ok() {
-        report(Stage::Seat, caught_up);
+        record_span(Stage::Seat, caught_up_at);
     }
 }

@@ -1,5 +1,5 @@
-//! Watches whether votes arrive between this node and the other validators, and has the network repaired
-//! where they do not. [`axolotl_network::vote_paths`] decides on the steps.
+//! Watches whether votes flow between this node and the other validators, and repairs the
+//! connections where they do not. [`axolotl_network::vote_paths`] chooses the repair steps.
 
 use std::{
     sync::Arc,
@@ -18,17 +18,20 @@ use crate::{node::Node, ticks};
 use axolotl_engine::engine::VoteArrival;
 
 /// Interval of the checks.
-const INTERVAL: Duration = Duration::from_millis(500);
-/// A validator whose head is so many blocks below this node's is catching up, and does not vote.
-const BEHIND_BLOCKS: u64 = 5;
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A validator whose head is more than this many blocks below this node's is catching up, and is
+/// not expected to vote.
+const MAX_VOTER_LAG_BLOCKS: u64 = 5;
 
-/// Runs until the node ends.
+/// Checks the flow of votes and performs repair steps, until the node exits.
 pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
     let mut paths = VotePaths::new(u64::from_le_bytes(random_bytes()));
-    let mut tick = ticks::every(INTERVAL);
+    let mut tick = ticks::every(CHECK_INTERVAL);
     loop {
         tick.tick().await;
-        let (now, view) = (Instant::now(), view(&node));
+        let now = Instant::now();
+        let view = observe(&node);
+
         for step in paths.step(now, &view) {
             perform(&node, step);
         }
@@ -58,60 +61,82 @@ fn perform(node: &Node, step: RepairStep) {
     }
 }
 
-fn view(node: &Node) -> View {
+/// Collects what this node currently sees of its own votes and those of the other validators.
+fn observe(node: &Node) -> View {
     let head = node.chain.head();
-    let (validators, arrivals) = (&head.validators, node.engine.vote_arrivals());
+    let validators = &head.validators;
+    let arrivals = node.engine.vote_arrivals();
     let peers = node.network.peers();
-    let voting = node.engine.status().borrow().is_voting;
-    let others = validators.members().iter().map(|member| member.public_key);
-    let others = others.filter(|key| *key != node.key).map(|key| {
+    let is_voting = node.engine.status().borrow().is_voting;
+
+    let other_keys = validators
+        .members()
+        .iter()
+        .map(|member| member.public_key)
+        .filter(|key| *key != node.key);
+    let others = other_keys.map(|key| {
         let peer = peers.iter().find(|peer| peer.key == key);
-        let arrival = arrivals.votes.iter();
-        let arrival = arrival.clone().find(|arrival| arrival.validator == key);
-        let status = peer.and_then(|peer| peer.status.as_ref());
-        // A validator in another epoch cannot check this node's votes, nor this node its votes.
-        let status = status.filter(|status| status.epoch == validators.epoch());
-        let votes = status.is_some_and(|status| {
-            let sealed = status.sealed.is_some_and(|sealed| sealed >= status.epoch);
-            let is_caught_up = status.height.0 + BEHIND_BLOCKS >= head.height().0;
-            !status.unfit && !sealed && is_caught_up
+        let arrival = arrivals
+            .votes
+            .iter()
+            .find(|arrival| arrival.validator == key);
+
+        // A validator in another epoch cannot check this node's votes, and vice versa.
+        let status = peer
+            .and_then(|peer| peer.status.as_ref())
+            .filter(|status| status.epoch == validators.epoch());
+        let is_expected_to_vote = status.is_some_and(|status| {
+            let is_sealed = status.sealed.is_some_and(|sealed| sealed >= status.epoch);
+            let is_caught_up = status.height.0 + MAX_VOTER_LAG_BLOCKS >= head.height().0;
+            !status.unfit && !is_sealed && is_caught_up
         });
+
         Seen {
             key,
             connected: peer.is_some_and(|peer| peer.connected),
-            missing_since: arrival.filter(|_| votes).and_then(missing_since),
-            holds: status.and_then(|_| held_by(peer?, &node.key)),
+            missing_since: arrival
+                .filter(|_| is_expected_to_vote)
+                .and_then(missing_since),
+            holds: status.and_then(|_| own_vote_held_by(peer?, &node.key)),
         }
     });
+
     let is_decided = |arrival: &VoteArrival| arrival.height <= head.height();
-    let last_vote = arrivals
+    let last_vote_at = arrivals
         .votes
         .iter()
         .map(|arrival| arrival.last_seen_at)
         .max();
+
     View {
-        signed: arrivals.last_signed.filter(|_| voting),
-        quiet_since: last_vote.filter(|_| arrivals.votes.iter().all(is_decided)),
+        signed: arrivals.last_signed.filter(|_| is_voting),
+        quiet_since: last_vote_at.filter(|_| arrivals.votes.iter().all(is_decided)),
         quorum: validators.quorum(),
         others: others.collect(),
     }
 }
 
+/// Returns since when a validator's votes have lagged behind those of the others or of this node.
 fn missing_since(arrival: &VoteArrival) -> Option<Instant> {
     let signs = [arrival.behind_others_since, arrival.behind_this_node_since];
     signs.into_iter().flatten().min()
 }
 
-/// When a peer's status came, and the highest vote of this node that it holds. Anything else in the status is
-/// ignored.
-fn held_by(peer: &PeerInfo, own: &PublicKey) -> Option<(Instant, Option<VotePosition>)> {
-    let (status, at) = (peer.status.as_ref()?, peer.status_at?);
+/// Returns when the peer's status arrived, and the highest vote of this node that the peer holds.
+/// Returns `None` if there is no status, or if its vote is malformed or from another validator.
+fn own_vote_held_by(
+    peer: &PeerInfo,
+    own_key: &PublicKey,
+) -> Option<(Instant, Option<VotePosition>)> {
+    let status = peer.status.as_ref()?;
+    let received_at = peer.status_at?;
+
     let vote = match &status.highest_vote_of_you {
         Some(bytes) => Some(SignedVote::try_from_slice(bytes).ok()?.vote),
         None => None,
     };
     match vote {
-        Some(vote) if vote.validator != *own => None,
-        vote => Some((at, vote.map(|vote| (vote.epoch, vote.height)))),
+        Some(vote) if vote.validator != *own_key => None,
+        vote => Some((received_at, vote.map(|vote| (vote.epoch, vote.height)))),
     }
 }

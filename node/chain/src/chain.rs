@@ -360,11 +360,11 @@ impl Chain {
         !are_replaceable
     }
 
-    /// Asks the account rules about a transaction, as a block above the head would at the Unix time
-    /// `now_s`. Returns `None` if no rule applies to it.
+    /// Checks a transaction against the account rules, as a block above the head would at the Unix
+    /// time `now_s`. Returns `None` if no rule applies to the transaction.
     ///
-    /// It also returns `None` while there is no state, and if the store fails, which ends the
-    /// process elsewhere. That admits nothing to a block, since each block checks again.
+    /// Also returns `None` while there is no state, and if the store fails, which ends the process
+    /// elsewhere. Skipping the check is safe, because every block checks its transactions again.
     pub fn check_account_rules(&self, tx: &Transaction, now_s: u64) -> Option<RuleCheck> {
         let head = self.head();
         let state = self.state(head.height()).ok()?;

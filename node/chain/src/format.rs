@@ -42,8 +42,8 @@ pub(super) fn enable_compact_formats_if_allowed(
 
 /// Returns the oldest release that may run the chain at the tip, if the chain requires one.
 ///
-/// Marks the data directory with it first, so that older releases refuse to open the directory.
-/// They would otherwise mistake what they cannot read for corruption, and replace the state store.
+/// First records that release in the data directory, so that older releases refuse to open it. They
+/// would otherwise mistake what they cannot read for corruption, and replace the state store.
 fn mark_oldest_release(shared: &SharedChainState) -> Result<Option<OldestRelease>, StorageError> {
     let tip = Arc::clone(&shared.tip().head);
     let record_hash = tip.validators.record_hash();

@@ -234,6 +234,7 @@ impl CachedCheckpointState {
                 return Ok(LeafLocation::Uncached(position));
             };
 
+            // A child with few leaves is a bucket, so the next step need not look for its branch.
             let child = branch.child(path.get_unchecked(depth));
             is_known_bucket = child.is_none_or(|child| child.leaves <= BUCKET_LEAVES);
         }
@@ -278,8 +279,10 @@ impl CachedCheckpointState {
 }
 
 fn value_in<V: LeafValue>(bucket: &TrieLeafBucket<V>, key: &B256) -> Option<V> {
-    let leaf = bucket.iter().find(|(leaf_key, _)| leaf_key == key);
-    leaf.map(|(_, value)| *value)
+    bucket
+        .iter()
+        .find(|(leaf_key, _)| leaf_key == key)
+        .map(|(_, value)| *value)
 }
 
 fn fits_in_bucket<T>(leaves: &[T]) -> bool {

@@ -17,8 +17,9 @@
 //! the check runs again. The node is then fit if nobody has a vote of its key for that block or a
 //! later one. So the check never passes while another process still signs with the same key.
 //!
-//! An unfit validator is usually replaced before that. It then runs the check without a seat, so
-//! that it can serve as a spare. Like every spare, it runs the check again when it gets a seat.
+//! An unfit validator is usually replaced before it passes the check. It then runs the check
+//! without a seat, so that it can serve as a spare. Like every spare, it runs the check again when
+//! it gets a seat.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -123,6 +123,7 @@ impl BlockBuildTimeBudget {
         let is_scaled = self.max_first_round_budget > self.max_budget
             && (round == Round(0) || mutant!(PeriodBudgetInLaterRounds));
         if is_scaled {
+            // Grant the same fraction of the larger maximum that the block period allows.
             let share = budget.div_duration_f64(self.max_budget);
             self.max_first_round_budget.mul_f64(share)
         } else {

@@ -16,7 +16,7 @@
 //!
 //! A motion is *displaced* if another record takes force and leaves it valid. Its last record is
 //! kept, so that owners can go on approving it, and the next record of the motion inherits the
-//! approvals. The registry's copy may lack the latest of them.
+//! approvals. The registry's copy of the record may lack the latest approvals.
 
 use std::sync::Arc;
 
@@ -239,8 +239,8 @@ impl PendingRecords {
             return Ok(PendingRecordInsertion::InForce);
         }
 
-        // A peer that is an epoch behind may have just received an approval of the motion. Keep it,
-        // although the peer's record is refused.
+        // A peer that is an epoch behind may have just received an approval of the motion. Keep
+        // that approval, even though the checks below refuse the peer's record.
         let has_same_motion = |other: &SignedRecord| context.has_same_motion(signed, other);
         self.add_approvals(context, has_same_motion, &signed.approvals);
 

@@ -3,9 +3,9 @@
 //! A *preview* is the leader's block without its roots. The leader sends it in *parts* while it
 //! builds, so that the other validators execute the block at the same time instead of afterwards.
 //!
-//! A preview is unsigned, and no input of the driver. It extends no timeout and causes no vote: it
-//! only lets the check of the proposal find its result cached. The rules here limit what a faulty
-//! leader can waste with it, which is one block's bytes and one round's time per height. See
+//! A preview is unsigned, and the driver never sees it. It extends no timeout and causes no vote:
+//! it only lets the check of the proposal find its result cached. The rules here limit what a
+//! faulty leader can waste with previews to one block's bytes and one round's time per height. See
 //! docs/decisions/0098-previews-in-parts.md.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -17,7 +17,7 @@ use crate::{input::Now, mutant};
 
 /// Limit on the parts of one preview.
 pub const MAX_PREVIEW_PARTS: usize = 128;
-/// Bytes that each part may add to the limit of a block, because it repeats the header.
+/// Bytes that each part adds to a preview's size limit, because every part repeats the header.
 pub const PREVIEW_FRAME_BYTES: usize = 1 << 10;
 
 /// Some consecutive transactions of the leader's block.
@@ -35,7 +35,7 @@ pub struct PreviewPart {
     pub transactions: Bytes,
 }
 
-/// What the current round allows a preview. See [`crate::Driver::preview_limits`].
+/// The limits on a preview in the current round. See [`crate::Driver::preview_limits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreviewLimits {
     /// The height being decided.
@@ -63,7 +63,7 @@ struct Preview {
     author: PublicKey,
     parts: Vec<PreviewPart>,
     /// How many of `parts` the worker has been given.
-    submitted_parts: usize,
+    submitted_part_count: usize,
     /// Set when the worker is given the first part.
     deadline: Option<Now>,
 }
@@ -87,12 +87,13 @@ impl Preview {
         fits || mutant!(PreviewWithoutEnd)
     }
 
-    /// Returns whether the worker has every part, and together they have exactly these bytes.
+    /// Returns whether the worker has been given every part, and the parts together contain exactly
+    /// these encoded transactions.
     fn yields_block_with(&self, transactions: &[u8]) -> bool {
         let rest = self.parts.iter().try_fold(transactions, |rest, part| {
             rest.strip_prefix(&part.transactions[..])
         });
-        self.is_complete() && self.submitted_parts == self.parts.len() && rest == Some(&[])
+        self.is_complete() && self.submitted_part_count == self.parts.len() && rest == Some(&[])
     }
 }
 
@@ -114,14 +115,15 @@ impl PreviewScheduler {
         let is_current_or_next = (limits.height..=limits.height.next()).contains(&part.height);
         let is_open = part.height > self.highest_closed_height || mutant!(PreviewRepeated);
         let is_from_proposer = from == limits.proposer || mutant!(PreviewFromAnybody);
-        if !(is_current_or_next && is_open && is_from_proposer) {
+        let is_acceptable = is_current_or_next && is_open && is_from_proposer;
+        if !is_acceptable {
             return;
         }
 
         let preview = self.previews.entry(part.height).or_insert(Preview {
             author: from,
             parts: Vec::new(),
-            submitted_parts: 0,
+            submitted_part_count: 0,
             deadline: None,
         });
         if preview.author == from && preview.admits(&part, limits.max_block_bytes) {
@@ -143,20 +145,21 @@ impl PreviewScheduler {
         // Parts that arrived early may be from a validator that turns out not to lead this height.
         self.previews.retain(|height, preview| {
             let is_from_former_leader = *height == limits.height
-                && preview.submitted_parts == 0
+                && preview.submitted_part_count == 0
                 && preview.author != limits.proposer
                 && !mutant!(PreviewFromAnybody);
             *height >= limits.height && !is_from_former_leader
         });
 
         let preview = self.previews.get_mut(&limits.height)?;
-        let parts = &preview.parts[preview.submitted_parts..];
-        if parts.is_empty() || !(is_queue_short || preview.is_complete()) {
+        let parts = &preview.parts[preview.submitted_part_count..];
+        let may_submit = is_queue_short || preview.is_complete();
+        if parts.is_empty() || !may_submit {
             return None;
         }
 
         let parts = parts.to_vec();
-        preview.submitted_parts = preview.parts.len();
+        preview.submitted_part_count = preview.parts.len();
         if mutant!(PreviewDeadlineRenewed) {
             preview.deadline = None;
         }
@@ -166,7 +169,7 @@ impl PreviewScheduler {
 
     /// Closes a height because the worker is about to check a proposal with these encoded
     /// transactions. Returns whether the running preview may finish, since the check can use its
-    /// result. Otherwise the caller must cancel it.
+    /// result. Otherwise the caller must cancel the preview.
     pub fn yield_to_check(&mut self, height: Height, transactions: &[u8]) -> bool {
         let preview = self.previews.remove(&height);
         self.highest_closed_height = self.highest_closed_height.max(height);
@@ -181,7 +184,7 @@ impl PreviewScheduler {
     /// for their height are kept: the other job may be the commit of their parent.
     pub fn yield_to_other_job(&mut self) {
         self.previews.retain(|height, preview| {
-            let is_running = preview.submitted_parts > 0;
+            let is_running = preview.submitted_part_count > 0;
             if is_running {
                 self.highest_closed_height = self.highest_closed_height.max(*height);
             }

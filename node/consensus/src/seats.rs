@@ -114,7 +114,8 @@ pub enum SeatChangeObjection {
     /// earlier release could not verify the block, and would stop at it.
     #[error("it is signed in the short form, which the chain has not adopted")]
     ShortFormNotAdopted,
-    /// The record gives the first owners motions, although older releases may still run the chain.
+    /// The record names the first owners and enables motions, although releases without motions may
+    /// still run the chain.
     #[error("it enables motions, which need oldest-release=0.7")]
     MotionsNotAllowed,
     /// The record's motion has expired by this node's clock.

@@ -29,7 +29,7 @@ use super::{
     transport::transport,
 };
 
-/// Gossip as we use it: only our own topics, no compression.
+/// Gossipsub, restricted to this chain's topics and without compression.
 pub(crate) type Gossip = gossipsub::Behaviour<OwnTopics, gossipsub::WhitelistSubscriptionFilter>;
 type Exchange<Request, Response> = request_response::Behaviour<LimitedCodec<Request, Response>>;
 
@@ -50,8 +50,8 @@ pub(crate) struct Behaviour {
 
 /// The gossip topics of one chain.
 ///
-/// Nobody relays what comes on a direct topic. Its author uses it when every peer is subscribed: then each copy that
-/// others relay is one that the receiver has.
+/// Messages on a *direct* topic are not relayed. An author uses such a topic when every peer is
+/// subscribed, because a relayed copy would then only duplicate what its receiver already has.
 #[derive(Clone, Debug)]
 pub(crate) struct Topics {
     pub(crate) consensus: gossipsub::IdentTopic,
@@ -79,14 +79,16 @@ impl Topics {
     }
 }
 
-/// Drops messages of other topics. Gossipsub would cache them without an event, so no limit of ours would count them.
+/// A filter that drops inbound messages whose topic is not in the set. Gossipsub would cache such
+/// messages without emitting an event, so none of our limits would count them.
 pub(crate) struct OwnTopics(HashSet<gossipsub::TopicHash>);
 
 impl gossipsub::DataTransform for OwnTopics {
     fn inbound_transform(&self, raw: gossipsub::RawMessage) -> io::Result<gossipsub::Message> {
-        match self.0.contains(&raw.topic) {
-            true => gossipsub::IdentityTransform.inbound_transform(raw),
-            false => Err(io::ErrorKind::InvalidData.into()),
+        if self.0.contains(&raw.topic) {
+            gossipsub::IdentityTransform.inbound_transform(raw)
+        } else {
+            Err(io::ErrorKind::InvalidData.into())
         }
     }
 
@@ -95,8 +97,8 @@ impl gossipsub::DataTransform for OwnTopics {
     }
 }
 
-/// `axolotl/<chain id>/<first 8 digits of the genesis hash>`: the prefix of the topics, and the
-/// protocol version in identify.
+/// Returns `axolotl/<chain id>/<first 8 digits of the genesis hash>`, which is both the prefix of
+/// the topics and the protocol version that libp2p's identify protocol reports.
 pub(crate) fn chain_label(chain: &ChainRef) -> String {
     format!(
         "axolotl/{}/{}",
@@ -105,12 +107,13 @@ pub(crate) fn chain_label(chain: &ChainRef) -> String {
     )
 }
 
-/// Longest consensus message of a chain with this block limit.
+/// Returns the maximum size of a consensus message on a chain with the given block size limit.
 pub(crate) fn max_consensus_bytes(max_block_bytes: usize) -> usize {
     max_block_bytes + MAX_CONSENSUS_OVERHEAD_BYTES
 }
 
-/// Messages are known by topic and content: without signatures libp2p would give all the same id.
+/// Derives a message's id from its topic and content. Gossip messages are unsigned, so libp2p's
+/// default would give all of them the same id.
 fn message_id(message: &gossipsub::Message) -> gossipsub::MessageId {
     let mut hash = Sha256::new();
     hash.update(message.topic.as_str());
@@ -120,11 +123,10 @@ fn message_id(message: &gossipsub::Message) -> gossipsub::MessageId {
 }
 
 fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkError> {
-    // Own messages go to every peer at once (flood), so that in a full mesh no message needs a
-    // second hop. The mesh only carries messages on to peers that the author does not reach; it is
-    // kept thin because each of its links costs one more copy of everything. Direct topics have none:
-    // what a peer missed, the others offer to it with the next heartbeat.
     let mut config = gossipsub::ConfigBuilder::default();
+
+    // Direct topics have no mesh. If a peer misses a message, the other peers offer it with their
+    // next gossip heartbeat.
     for direct in topics.direct().map(gossipsub::IdentTopic::hash) {
         config
             .mesh_outbound_min_for_topic(0, direct.clone())
@@ -132,6 +134,10 @@ fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkErro
             .mesh_n_for_topic(0, direct.clone())
             .mesh_n_high_for_topic(0, direct);
     }
+
+    // A node floods its own messages to every peer, so that no message needs a second hop in a
+    // fully connected network. The mesh only relays messages to peers that the author does not
+    // reach. It is kept small, because each of its links costs one more copy of every message.
     let config = config
         .validation_mode(gossipsub::ValidationMode::Anonymous)
         .validate_messages()
@@ -157,24 +163,27 @@ fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkErro
         .publish_queue_duration(GOSSIP_SEND_TIMEOUT)
         .build()
         .map_err(NetworkError::setup)?;
-    let relayed = [&topics.consensus, &topics.transactions, &topics.records];
-    let all = || relayed.into_iter().chain(topics.direct());
-    let ours: HashSet<_> = all().map(gossipsub::IdentTopic::hash).collect();
+
+    let relayed_topics = [&topics.consensus, &topics.transactions, &topics.records];
+    let all_topics = || relayed_topics.into_iter().chain(topics.direct());
+    let topic_hashes: HashSet<_> = all_topics().map(gossipsub::IdentTopic::hash).collect();
     let mut gossip = Gossip::new_with_subscription_filter_and_transform(
         gossipsub::MessageAuthenticity::Anonymous,
         config,
-        gossipsub::WhitelistSubscriptionFilter(ours.clone()),
-        OwnTopics(ours),
+        gossipsub::WhitelistSubscriptionFilter(topic_hashes.clone()),
+        OwnTopics(topic_hashes),
     )
     .map_err(NetworkError::setup)?;
-    for topic in all() {
+
+    for topic in all_topics() {
         gossip.subscribe(topic).map_err(NetworkError::setup)?;
     }
     Ok(gossip)
 }
 
+/// Builds the behaviour of a request-response protocol that the node both serves and uses.
 fn exchange<Codec>(
-    name: &'static str,
+    protocol_name: &'static str,
     codec: Codec,
     timeout: Duration,
     max_streams: usize,
@@ -185,7 +194,7 @@ where
     request_response::Behaviour::with_codec(
         codec,
         [(
-            StreamProtocol::new(name),
+            StreamProtocol::new(protocol_name),
             request_response::ProtocolSupport::Full,
         )],
         request_response::Config::default()
@@ -194,9 +203,9 @@ where
     )
 }
 
-/// Kademlia, used only to find addresses of admitted peers: it stores nothing for others, and takes
-/// addresses into its table only from us.
-fn kademlia(local: libp2p::PeerId) -> kad::Behaviour<kad::store::MemoryStore> {
+/// Builds the Kademlia behaviour, which only finds the addresses of admitted peers. It stores
+/// nothing for other nodes, and its routing table holds only the addresses that we insert.
+fn kademlia(local_peer_id: libp2p::PeerId) -> kad::Behaviour<kad::store::MemoryStore> {
     let mut config = kad::Config::new(StreamProtocol::new("/axolotl/kad/1"));
     config
         .set_kbucket_inserts(kad::BucketInserts::Manual)
@@ -206,12 +215,14 @@ fn kademlia(local: libp2p::PeerId) -> kad::Behaviour<kad::store::MemoryStore> {
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);
-    let mut kad = kad::Behaviour::with_config(local, kad::store::MemoryStore::new(local), config);
+
+    let store = kad::store::MemoryStore::new(local_peer_id);
+    let mut kad = kad::Behaviour::with_config(local_peer_id, store, config);
     kad.set_mode(Some(kad::Mode::Server));
     kad
 }
 
-/// The swarm, listening nowhere yet.
+/// Builds a swarm that does not listen on any address yet.
 pub(crate) fn swarm(
     key: identity::Keypair,
     chain: &ChainRef,
@@ -221,14 +232,16 @@ pub(crate) fn swarm(
     hide_listen_addresses: bool,
     metrics: &mut Registry,
 ) -> Result<Swarm<Behaviour>, NetworkError> {
-    let setup = |error: &dyn std::fmt::Display| NetworkError::setup(error);
-    let local = key.public().to_peer_id();
+    let setup_error = |error: &dyn std::fmt::Display| NetworkError::setup(error);
+    let local_peer_id = key.public().to_peer_id();
+
     let limits = connection_limits::ConnectionLimits::default()
         .with_max_established_per_peer(Some(MAX_CONNECTIONS_PER_PEER))
         .with_max_established(Some(MAX_CONNECTIONS))
         .with_max_established_incoming(Some(MAX_CONNECTIONS_FROM_PEERS))
         .with_max_pending_incoming(Some(MAX_PENDING_INCOMING))
         .with_max_pending_outgoing(Some(MAX_PENDING_OUTGOING));
+
     let behaviour = Behaviour {
         allowed: allow_block_list::Behaviour::default(),
         limits: connection_limits::Behaviour::new(limits),
@@ -259,18 +272,20 @@ pub(crate) fn swarm(
                 .with_hide_listen_addrs(hide_listen_addresses)
                 .with_cache_size(0),
         ),
-        kad: kademlia(local),
+        kad: kademlia(local_peer_id),
         ping: Pings::new(ProcessId(random_bytes())),
     };
+
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()
         .with_other_transport(transport)
-        .map_err(|error| setup(&error))?
+        .map_err(|error| setup_error(&error))?
         .with_bandwidth_metrics(metrics)
         .with_behaviour(|_| behaviour)
-        .map_err(|error| setup(&error))?
+        .map_err(|error| setup_error(&error))?
         .with_swarm_config(|config| {
-            // Connections are kept open: peers are few and known. Ping ends dead ones.
+            // Keep idle connections open, because peers are few and known. Dead connections are
+            // detected by pings.
             config
                 .with_idle_connection_timeout(Duration::from_secs(365 * 24 * 3_600))
                 .with_max_negotiating_inbound_streams(MAX_NEGOTIATING_STREAMS)

@@ -1,5 +1,5 @@
 //! The peer book: addresses of admitted peers, kept in a file so that a restarted node finds them
-//! without the registry. An entry admits no peer.
+//! without the registry. An entry does not admit its peer; only the allow list does.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use super::{
 /// Version of the file's format.
 const VERSION: u32 = 1;
 
-/// The file.
+/// The contents of the peer book file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Book {
     version: u32,
@@ -29,11 +29,11 @@ pub(crate) struct Book {
 /// One peer of the book.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BookPeer {
-    /// Its key.
+    /// The peer's key.
     pub(crate) public_key: PublicKey,
     /// Addresses at which the peer was reached or that it advertised, best first.
     pub(crate) addresses: Vec<String>,
-    /// Last connection, seconds since 1970; 0 for never.
+    /// When the peer was last connected, in Unix seconds; 0 if it never was.
     pub(crate) last_connected_s: u64,
 }
 
@@ -48,16 +48,17 @@ impl Book {
         }
     }
 
-    /// Reads the file. A missing file is an empty book; so is an unreadable one, with a warning:
-    /// the book is optional, and never prevents a start.
+    /// Reads the file. Returns an empty book if the file is missing or unreadable, with a warning
+    /// in the second case: the book is optional, and must never keep a node from starting.
     pub(crate) fn read(path: &Path) -> Self {
-        let read = || -> io::Result<Self> {
-            let mut text = Vec::new();
+        let try_read = || -> io::Result<Self> {
+            let mut json = Vec::new();
             let file = fs::File::open(path)?;
-            file.take(MAX_BOOK_BYTES).read_to_end(&mut text)?;
-            Self::parse(&text)
+            file.take(MAX_BOOK_BYTES).read_to_end(&mut json)?;
+            Self::parse(&json)
         };
-        match read() {
+
+        match try_read() {
             Ok(book) => book,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::new(Vec::new()),
             Err(error) => {
@@ -67,23 +68,25 @@ impl Book {
         }
     }
 
-    /// Parses the file's text, and leaves out what is beyond the bounds.
-    pub(crate) fn parse(text: &[u8]) -> io::Result<Self> {
-        let mut book: Self = serde_json::from_slice(text)?;
+    /// Parses the file's contents. Drops invalid addresses, and the peers and addresses that exceed
+    /// the limits.
+    pub(crate) fn parse(json: &[u8]) -> io::Result<Self> {
+        let mut book: Self = serde_json::from_slice(json)?;
         if book.version != VERSION {
             return Err(io::Error::other(format!("version {}", book.version)));
         }
+
         book.peers.truncate(MAX_BOOK_PEERS);
         for peer in &mut book.peers {
             let key = peer.public_key;
             peer.addresses.truncate(MAX_ADDRESSES_PER_PEER);
             peer.addresses
-                .retain(|text| address_of(&key, text).is_some());
+                .retain(|address| address_of(&key, address).is_some());
         }
         Ok(book)
     }
 
-    /// Replaces the file. After a crash at any moment the file is the old one or the new one.
+    /// Replaces the file atomically: a crash leaves either the old contents or the new ones.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         let temporary = path.with_extension("new");
         let mut file = fs::File::create(&temporary)?;
@@ -92,14 +95,14 @@ impl Book {
         fs::rename(&temporary, path)
     }
 
-    /// The peers.
+    /// Returns the book's peers.
     pub(crate) fn into_peers(self) -> Vec<BookPeer> {
         self.peers
     }
 }
 
-/// The peers of a peer book file with their addresses; empty when there is none. The book holds addresses
-/// only: a peer in it is admitted only if it is on the allow list.
+/// Returns the peers in a peer book file with their addresses, or an empty map if there is no book.
+/// The book only supplies addresses: a peer must still be on the allow list to be admitted.
 pub fn known_peers(path: &Path) -> BTreeMap<PublicKey, Vec<String>> {
     Book::read(path)
         .into_peers()
@@ -136,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_book_is_an_empty_one() {
+    fn a_damaged_book_is_read_as_empty() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("peers.json");
         for text in ["", "{", "{\"version\":2,\"peers\":[]}", "\u{0}\u{0}"] {

@@ -6,17 +6,29 @@
 //! | `/axolotl/sync/1` | `{from, count}`, or also `{locked}`, `{receipts}`, `{snapshot}` or `{pool}` | `{blocks: [{records: [bytes], block, proof}]}` |
 //! | `/axolotl/tx/1` | `{transactions: [bytes]}` | `{taken}` |
 //!
-//! All are CBOR maps with text keys, one message per stream and direction, ended by the end of the
-//! stream. `block` is the encoded block, `proof` the borsh form of a block proof: a byte for its
-//! kind (0: commit certificate, 1: record that adopted the block) and the proof. `records`, left out
-//! where there are none, are the recovery and forced records that took force between the block before
-//! and this one, each in its borsh form. `locked` is the hash of a block that is not final: the answer
-//! holds that one block without a proof, or none. In the same way one item answers `snapshot`, whose bytes and answer
-//! `node/chain` defines, and `pool`, which `node/engine` defines.
-//! `receipts` is answered with an item for each block from `from` on; the answer may end early, and a
-//! `count` of 0 means 1. Gossip with transactions is the borsh form of a list
-//! of byte strings. Lengths are checked before anything is decoded, counts while it is; heights and epochs
-//! near overflow do not decode.
+//! All of these messages are CBOR maps with text keys. A stream carries one message in each
+//! direction, and the end of the stream ends the message.
+//!
+//! Each item of a sync response has these fields:
+//!
+//! - `block`: the encoded block.
+//! - `proof`: the borsh form of the block's finality proof. That is a byte for its kind (0: commit
+//!   certificate, 1: record that adopted the block), followed by the proof itself.
+//! - `records`: the recovery and forced records that took force between the previous block and this
+//!   block, each in its borsh form. The field is omitted if there are none.
+//!
+//! A sync request may ask for something other than final blocks. Those items have no proof:
+//!
+//! - `locked` is the hash of a block that is not final. The response holds that block, or nothing.
+//! - `snapshot` and `pool` are also answered with at most one item. `node/chain` defines the
+//!   request and response bytes of `snapshot`, and `node/engine` those of `pool`.
+//! - `receipts` is answered with one item per block, starting at `from`. The response may end
+//!   early, and a `count` of 0 means 1.
+//!
+//! A gossip message with transactions is the borsh form of a list of byte strings.
+//!
+//! Lengths are checked before anything is decoded, and element counts during decoding. Heights and
+//! epochs that are close to overflowing fail to decode.
 
 mod bounded;
 
@@ -38,32 +50,36 @@ use super::limits::{
 /// The status that a node reports in the status exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// Its chain. A peer of another chain is disconnected.
+    /// The node's chain. A peer of another chain is disconnected.
     pub chain: ChainRef,
     /// Height of its last durable block.
     pub height: Height,
     /// Hash of that block.
     pub head: Hash,
-    /// Lowest height from which on it holds every block.
+    /// The node holds every block from this height up.
     pub oldest: Height,
-    /// Epoch that governs its next block.
+    /// Epoch that governs the node's next block.
     pub epoch: Epoch,
-    /// The epoch in which the node is sealed; it is sealed in all earlier ones too.
+    /// The epoch in which the node is sealed, that is, has promised to stop voting. The node is
+    /// sealed in all earlier epochs too.
     pub sealed: Option<Epoch>,
-    /// Whether it may not vote with its volume.
+    /// Whether the node must not vote from its data volume.
     pub unfit: bool,
-    /// Version of its program, at most [`MAX_VERSION_LEN`] bytes.
+    /// The node's software version, at most [`MAX_VERSION_LEN`] bytes.
     pub version: String,
-    /// The receiver's highest vote that the sender holds, for the amnesia check; opaque here.
+    /// The receiver's highest vote that the sender holds. The receiver checks with it whether it
+    /// has lost votes (the amnesia check). This crate does not decode the bytes.
     pub highest_vote_of_you: Option<Bytes>,
-    /// The receiver's signed note that it is sealed, if the sender holds one; opaque here.
+    /// The receiver's signed note that it is sealed, if the sender holds one. This crate does not
+    /// decode the bytes.
     pub seal_of_you: Option<Bytes>,
 }
 
 /// A block with the proof that it is final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncBlock {
-    /// The recovery and forced records that took force between the block before and this one, in order.
+    /// The recovery and forced records that took force between the previous block and this block,
+    /// in order.
     pub records: Vec<SignedRecord>,
     /// The encoded block.
     pub block: Bytes,
@@ -72,19 +88,19 @@ pub struct SyncBlock {
 }
 
 impl SyncBlock {
-    /// Height of the block, by its proof.
+    /// Returns the height of the block, according to its proof.
     pub fn height(&self) -> Height {
         self.proof.height()
     }
 
-    /// Returns the approximate size, bytes.
+    /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
-        let records: usize = self.records.iter().map(SignedRecord::size).sum();
-        self.block.len() + self.proof.size() + records
+        let record_bytes: usize = self.records.iter().map(SignedRecord::size).sum();
+        self.block.len() + self.proof.size() + record_bytes
     }
 }
 
-/// Why bytes of a peer are refused.
+/// Why the bytes that a peer sent are refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The bytes do not decode.
@@ -113,7 +129,8 @@ pub enum WireError {
     },
 }
 
-fn bounded(what: &'static str, found: usize, max: usize) -> Result<(), WireError> {
+/// Checks that the size or count `found` of the value named `what` does not exceed `max`.
+fn check_limit(what: &'static str, found: usize, max: usize) -> Result<(), WireError> {
     if found > max {
         return Err(WireError::TooLarge { what, found, max });
     }
@@ -134,19 +151,22 @@ pub(crate) struct WireStatus {
     version: String,
     vote: Option<ByteBuf>,
     seal: Option<ByteBuf>,
-    /// The sender starts an exchange when its status changes, and has no other connection to the receiver's key.
+    /// Whether the sender promises to start an exchange whenever its status changes. It does so
+    /// only if it has no other connection to the receiver's key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) pushes: bool,
 }
 
 impl From<PeerStatus> for WireStatus {
     fn from(status: PeerStatus) -> Self {
+        // Truncate the version at a character boundary: the receiver refuses one that is too long.
         let mut version = status.version;
         let end = (0..=MAX_VERSION_LEN)
             .rev()
             .find(|end| version.is_char_boundary(*end))
             .unwrap_or(0);
         version.truncate(end);
+
         Self {
             chain_id: status.chain.id.0,
             genesis: ByteArray::new(status.chain.genesis_hash.0),
@@ -170,13 +190,14 @@ impl TryFrom<WireStatus> for PeerStatus {
     type Error = WireError;
 
     fn try_from(wire: WireStatus) -> Result<Self, WireError> {
-        bounded("version", wire.version.len(), MAX_VERSION_LEN)?;
+        check_limit("version", wire.version.len(), MAX_VERSION_LEN)?;
         if let Some(vote) = &wire.vote {
-            bounded("vote", vote.len(), MAX_VOTE_BYTES)?;
+            check_limit("vote", vote.len(), MAX_VOTE_BYTES)?;
         }
         if let Some(seal) = &wire.seal {
-            bounded("seal", seal.len(), MAX_SEAL_BYTES)?;
+            check_limit("seal", seal.len(), MAX_SEAL_BYTES)?;
         }
+
         Ok(Self {
             chain: ChainRef {
                 id: ChainId(wire.chain_id),
@@ -195,9 +216,12 @@ impl TryFrom<WireStatus> for PeerStatus {
     }
 }
 
-/// Asks for `count` blocks from height `from` on; or, with `locked`, for the one block of that hash which
-/// is not final; or, with `receipts`, for the receipts of those blocks; or, with `snapshot`, for a part of the state; or, with
-/// `pool`, for a page of the transaction pool.
+/// A request for `count` blocks, starting at height `from`. Four fields ask for something else:
+///
+/// - `locked`: the block with that hash, which is not final.
+/// - `receipts`: the receipts of the blocks.
+/// - `snapshot`: a part of the state.
+/// - `pool`: a page of the transaction pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SyncRequest {
     pub(crate) from: Height,
@@ -210,7 +234,8 @@ pub(crate) struct SyncRequest {
     pub(crate) snapshot: Option<ByteBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pool: Option<ByteBuf>,
-    /// The peer need not verify the certificates first. Earlier releases hold only verified ones, and ignore this.
+    /// Whether the serving peer may send certificates that it has not verified. Earlier releases
+    /// hold only verified certificates, and ignore this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unverified: bool,
 }
@@ -267,8 +292,8 @@ impl SyncRequest {
     }
 }
 
-/// Blocks in order from the height that was asked for; fewer than asked for when there are no more
-/// or they would be too large together.
+/// Blocks in order, starting at the requested height. There are fewer than requested if the peer
+/// has no more, or if the response would be too large.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SyncResponse {
     #[serde(deserialize_with = "bounded_list::<_, _, MAX_SYNC_BLOCKS>")]
@@ -299,9 +324,9 @@ fn borsh_bytes<T: borsh::BorshSerialize>(value: &T) -> Bytes {
 fn borsh_value<T: borsh::BorshDeserialize>(
     what: &'static str,
     bytes: &[u8],
-    max: usize,
+    max_bytes: usize,
 ) -> Result<T, WireError> {
-    bounded(what, bytes.len(), max)?;
+    check_limit(what, bytes.len(), max_bytes)?;
     borsh::from_slice(bytes).map_err(|error| WireError::Malformed {
         what,
         detail: error.to_string(),
@@ -309,29 +334,31 @@ fn borsh_value<T: borsh::BorshDeserialize>(
 }
 
 impl SyncResponse {
-    /// Answers [`SyncRequest::locked`], [`SyncRequest::receipts`] and [`SyncRequest::snapshot`], which ask for items without proofs.
+    /// Builds the response to [`SyncRequest::locked`], [`SyncRequest::receipts`] or
+    /// [`SyncRequest::snapshot`], which ask for items without proofs.
     pub(crate) fn items(items: impl Iterator<Item = Bytes>) -> Self {
-        let wire = |block| WireBlock {
+        let without_proof = |block| WireBlock {
             records: Vec::new(),
             block,
             proof: Bytes::new(),
         };
-        let blocks = items.map(wire).collect();
+        let blocks = items.map(without_proof).collect();
         Self { blocks }
     }
 
-    /// Returns the items, of which `most` were asked for. The whole answer took `transferred_bytes`.
+    /// Returns the items. Fails if there are more than `max_items`, or if `transferred_bytes`, the
+    /// size of the whole response on the wire, is more than the items account for.
     pub(crate) fn into_items(
         self,
-        most: usize,
+        max_items: usize,
         transferred_bytes: usize,
     ) -> Result<Vec<Bytes>, WireError> {
-        bounded("count of blocks", self.blocks.len(), most)?;
+        check_limit("count of blocks", self.blocks.len(), max_items)?;
         let items: Vec<Bytes> = self.blocks.into_iter().map(|wire| wire.block).collect();
 
         let content_bytes = items.iter().map(|item| item.len()).sum();
         let max_bytes = super::speed::max_transferred_bytes(content_bytes);
-        bounded("size with padding", transferred_bytes, max_bytes)?;
+        check_limit("size with padding", transferred_bytes, max_bytes)?;
         Ok(items)
     }
 }
@@ -358,15 +385,20 @@ impl TryFrom<SyncResponse> for Vec<SyncBlock> {
     type Error = WireError;
 
     fn try_from(response: SyncResponse) -> Result<Self, WireError> {
-        let record = |bytes: &WireBytes| borsh_value("record", &bytes.0, MAX_RECORD_BYTES);
-        let decode = |wire: WireBlock| {
+        let decode_record = |bytes: &WireBytes| borsh_value("record", &bytes.0, MAX_RECORD_BYTES);
+        let decode_block = |wire: WireBlock| {
             Ok(SyncBlock {
-                records: wire.records.iter().map(record).collect::<Result<_, _>>()?,
+                records: wire
+                    .records
+                    .iter()
+                    .map(decode_record)
+                    .collect::<Result<_, _>>()?,
                 proof: borsh_value("proof", &wire.proof, MAX_PROOF_BYTES)?,
                 block: wire.block,
             })
         };
-        response.blocks.into_iter().map(decode).collect()
+
+        response.blocks.into_iter().map(decode_block).collect()
     }
 }
 
@@ -387,6 +419,9 @@ pub(crate) struct TransactionsResponse {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireBytes(#[serde(with = "cbor_bytes")] pub(crate) Bytes);
 
+/// The size of the little-endian `u32` that borsh writes before a list or a byte string.
+const LENGTH_PREFIX_BYTES: usize = 4;
+
 /// Splits transactions into gossip messages of bounded size and count. A transaction too long for a
 /// message is left out.
 pub(crate) fn encode_transactions(
@@ -396,8 +431,9 @@ pub(crate) fn encode_transactions(
 ) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     for batch in split_transactions(transactions, max_bytes, max_count) {
-        let mut message =
-            Vec::with_capacity(4 + batch.iter().map(|tx| 4 + tx.len()).sum::<usize>());
+        let body_bytes: usize = batch.iter().map(|tx| LENGTH_PREFIX_BYTES + tx.len()).sum();
+        let mut message = Vec::with_capacity(LENGTH_PREFIX_BYTES + body_bytes);
+
         message.extend_from_slice(&(batch.len() as u32).to_le_bytes());
         for transaction in batch {
             message.extend_from_slice(&(transaction.len() as u32).to_le_bytes());
@@ -414,19 +450,27 @@ pub(crate) fn split_transactions(
     max_bytes: usize,
     max_count: usize,
 ) -> Vec<Vec<&Bytes>> {
-    let (mut batches, mut batch, mut size) = (Vec::new(), Vec::new(), 4);
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut batch_bytes = LENGTH_PREFIX_BYTES;
+
     for transaction in transactions {
-        let length = 4 + transaction.len();
-        if 4 + length > max_bytes {
+        let transaction_bytes = LENGTH_PREFIX_BYTES + transaction.len();
+        let exceeds_any_message = LENGTH_PREFIX_BYTES + transaction_bytes > max_bytes;
+        if exceeds_any_message {
             continue;
         }
-        if size + length > max_bytes || batch.len() == max_count {
+
+        let is_batch_full = batch_bytes + transaction_bytes > max_bytes || batch.len() == max_count;
+        if is_batch_full {
             batches.push(std::mem::take(&mut batch));
-            size = 4;
+            batch_bytes = LENGTH_PREFIX_BYTES;
         }
-        size += length;
+
+        batch_bytes += transaction_bytes;
         batch.push(transaction);
     }
+
     if !batch.is_empty() {
         batches.push(batch);
     }
@@ -439,43 +483,47 @@ pub(crate) fn decode_transactions(
     max_bytes: usize,
     max_count: usize,
 ) -> Result<Vec<Bytes>, WireError> {
-    fn length(rest: &mut &[u8]) -> Result<usize, WireError> {
+    fn read_length(rest: &mut &[u8]) -> Result<usize, WireError> {
         let (head, tail) = rest
-            .split_first_chunk::<4>()
+            .split_first_chunk::<LENGTH_PREFIX_BYTES>()
             .ok_or(WireError::CutOff("length"))?;
         *rest = tail;
         Ok(u32::from_le_bytes(*head) as usize)
     }
 
-    bounded("message", message.len(), max_bytes)?;
+    check_limit("message", message.len(), max_bytes)?;
     let mut rest = message;
-    let count = length(&mut rest)?;
-    bounded("count of transactions", count, max_count)?;
-    let mut transactions = Vec::with_capacity(count.min(message.len() / 4));
+    let count = read_length(&mut rest)?;
+    check_limit("count of transactions", count, max_count)?;
+
+    // The count comes from the peer, so reserve no more entries than the message can hold.
+    let mut transactions = Vec::with_capacity(count.min(message.len() / LENGTH_PREFIX_BYTES));
     for _ in 0..count {
-        let size = length(&mut rest)?;
+        let size = read_length(&mut rest)?;
         let (transaction, tail) = rest
             .split_at_checked(size)
             .ok_or(WireError::CutOff("transaction"))?;
         transactions.push(Bytes::copy_from_slice(transaction));
         rest = tail;
     }
+
     if !rest.is_empty() {
         return Err(WireError::TrailingBytes);
     }
     Ok(transactions)
 }
 
-/// A request as it was read. The library reports no unreadable requests, so their senders could not
-/// be charged. They are therefore delivered as requests too.
+/// The result of decoding an inbound request. libp2p does not report requests that fail to decode,
+/// so they are delivered as `Bad` requests. Otherwise their senders could not be penalised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Incoming<T> {
     Good(T),
     Bad(WireError),
 }
 
-/// CBOR with our limits. A malformed request is returned as [`Incoming::Bad`], a malformed answer
-/// as [`io::ErrorKind::InvalidData`], which distinguishes it from a broken connection.
+/// A CBOR codec with size limits. It returns a malformed request as [`Incoming::Bad`], and a
+/// malformed response as [`io::ErrorKind::InvalidData`], so that neither looks like a broken
+/// connection.
 pub(crate) struct LimitedCodec<Request, Response> {
     messages: PhantomData<(Request, Response)>,
     max_request_bytes: usize,
@@ -498,22 +546,26 @@ impl<Request, Response> Clone for LimitedCodec<Request, Response> {
     }
 }
 
-/// Reads everything that the other side sends; the inner error is the peer's fault.
-async fn read_limited<T>(io: &mut T, max: usize) -> io::Result<Result<Vec<u8>, WireError>>
+/// Reads a stream to its end. The inner error is the peer's fault: it sent more than `max_bytes`.
+async fn read_limited<T>(io: &mut T, max_bytes: usize) -> io::Result<Result<Vec<u8>, WireError>>
 where
     T: AsyncRead + Unpin + Send,
 {
+    // Read one byte past the limit, to detect a message that is too large.
     let mut bytes = Vec::new();
-    io.take(max as u64 + 1).read_to_end(&mut bytes).await?;
+    io.take(max_bytes as u64 + 1)
+        .read_to_end(&mut bytes)
+        .await?;
+
     if bytes.is_empty() {
         // The other side declined to answer, or went away before it wrote anything.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    if bytes.len() > max {
+    if bytes.len() > max_bytes {
         return Ok(Err(WireError::TooLarge {
             what: "message",
             found: bytes.len(),
-            max,
+            max: max_bytes,
         }));
     }
     Ok(Ok(bytes))
@@ -525,7 +577,8 @@ fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Memory grows with the bytes that are read, never with a length that the message claims.
+/// Decodes a CBOR message. Memory use grows with the bytes that are read, never with a length that
+/// the message claims.
 fn decode<T: de::DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     let decoded = ciborium::de::from_reader_with_recursion_limit(bytes, MAX_CBOR_DEPTH);
     decoded.map_err(|error| match error {

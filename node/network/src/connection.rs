@@ -1,9 +1,10 @@
-//! Whether one connection works, and when it needs a ping. Pure.
+//! Tracks whether a connection is alive, and when it needs a ping. This module does no I/O.
 //!
-//! A pong is a sign of life, and so is a heartbeat of consensus. A heartbeat proves only one direction, and may have waited
-//! in a buffer, so it only prolongs what a pong has shown.
+//! A pong is a *sign of life*, and so is a consensus heartbeat. But a heartbeat proves only one
+//! direction, and may have waited in a buffer, so it counts only after a pong.
 //!
-//! On a slow line, a pong waits behind the answers of sync. While those move, it gets more time.
+//! On a slow link, a pong queues behind sync responses. While those are being transferred, the pong
+//! gets more time.
 
 use std::time::Instant;
 
@@ -14,7 +15,7 @@ use super::limits::{
     PONG_OVERDUE_IN_TRANSFER,
 };
 
-/// Drawn at each start of a network: tells apart processes that have one key.
+/// A random id, chosen each time a network starts, that distinguishes processes with the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProcessId(pub(crate) [u8; 8]);
 
@@ -24,95 +25,113 @@ pub(crate) struct Connection {
     /// The process at the other end, if its pings name it.
     pub(crate) process: Option<ProcessId>,
     opened_at: Instant,
-    /// The last sign of life, or the start.
-    alive_at: Instant,
-    pong_at: Option<Instant>,
-    /// When answers of sync last moved to or from the peer, on any of its connections.
-    transferred_at: Option<Instant>,
-    /// `None` while a ping is under way.
-    ping_due: Option<Instant>,
+    /// The time of the last sign of life, or `opened_at` if there has been none.
+    last_alive_at: Instant,
+    /// `None` before the first pong, and after a failed ping.
+    last_pong_at: Option<Instant>,
+    /// When sync responses were last transferred to or from the peer, on any of its connections.
+    last_transfer_at: Option<Instant>,
+    /// `None` while a ping is in flight.
+    next_ping_at: Option<Instant>,
 }
 
 impl Connection {
-    /// Returns a connection whose first ping is under way.
+    /// Returns a connection whose first ping is in flight.
     pub(crate) fn new(id: ConnectionId, now: Instant) -> Self {
         Self {
             id,
             process: None,
             opened_at: now,
-            alive_at: now,
-            pong_at: None,
-            transferred_at: None,
-            ping_due: None,
+            last_alive_at: now,
+            last_pong_at: None,
+            last_transfer_at: None,
+            next_ping_at: None,
         }
     }
 
-    /// Returns the time of the last sign of life, or of the start.
+    /// Returns the time of the last sign of life, or else the time when the connection was opened.
     pub(crate) fn alive_at(&self) -> Instant {
-        self.alive_at
+        self.last_alive_at
     }
 
-    /// Returns when the connection counts as dead, unless there is a sign of life before.
+    /// Returns when the connection counts as dead, unless a sign of life arrives first.
     pub(crate) fn overdue_at(&self) -> Instant {
-        let active_at = self
-            .transferred_at
-            .map_or(self.alive_at, |at| at.max(self.alive_at));
+        let last_active_at = self
+            .last_transfer_at
+            .map_or(self.last_alive_at, |at| at.max(self.last_alive_at));
 
-        // The answers may travel on another connection, so they cannot excuse this one for ever.
-        (active_at + PONG_OVERDUE).min(self.alive_at + PONG_OVERDUE_IN_TRANSFER)
+        // Limit how long a transfer can postpone the deadline: the sync responses may be travelling
+        // on another connection while this connection is dead.
+        (last_active_at + PONG_OVERDUE).min(self.last_alive_at + PONG_OVERDUE_IN_TRANSFER)
     }
 
-    /// Records that answers of sync have moved to or from the peer.
+    /// Records that bytes of sync responses were transferred to or from the peer.
     pub(crate) fn transferred(&mut self, now: Instant) {
-        self.transferred_at = Some(now);
+        self.last_transfer_at = Some(now);
     }
 
-    /// Returns whether answers of sync have moved lately.
+    /// Returns whether bytes of sync responses were transferred recently.
     pub(crate) fn is_transferring(&self, now: Instant) -> bool {
-        self.transferred_at
+        self.last_transfer_at
             .is_some_and(|at| now < at + PONG_OVERDUE)
     }
 
-    /// Returns whether this connection leads to the same process as an older one that works. A peer also dials again when its
-    /// connection is dead, which this side may not know yet: so the older one must have answered well after that.
+    /// Returns whether this connection leads to the same process as `older`, and `older` works.
     pub(crate) fn duplicates(&self, older: &Self, now: Instant) -> bool {
-        let is_proof = |at| self.opened_at + PING_INTERVAL <= at && now <= at + HEARTBEAT_LATE;
-        self.process.is_some()
-            && self.process == older.process
-            && older.pong_at.is_some_and(is_proof)
+        let is_same_process = self.process.is_some() && self.process == older.process;
+
+        // A peer also dials again when its older connection is dead, which this side may not know
+        // yet. So require a recent pong that arrived well after the newer connection was opened.
+        let proves_older_works = |pong_at: Instant| {
+            self.opened_at + PING_INTERVAL <= pong_at && now <= pong_at + HEARTBEAT_LATE
+        };
+
+        is_same_process && older.last_pong_at.is_some_and(proves_older_works)
     }
 
-    /// Returns when the next ping is to be sent.
+    /// Returns when the next ping is due, or `None` while a ping is in flight.
     pub(crate) fn ping_due(&self) -> Option<Instant> {
-        self.ping_due
+        self.next_ping_at
     }
 
-    /// Returns whether a ping is to be sent now; it counts as under way then.
+    /// Returns whether a ping is due, and if so marks it as in flight.
     pub(crate) fn take_ping(&mut self, now: Instant) -> bool {
-        self.ping_due.take_if(|due| *due <= now).is_some()
+        self.next_ping_at.take_if(|due| *due <= now).is_some()
     }
 
+    /// Records a pong, and schedules the next ping.
     pub(crate) fn pong(&mut self, now: Instant) {
-        (self.alive_at, self.pong_at) = (now, Some(now));
-        self.ping_due = Some(now + PING_INTERVAL);
+        self.last_alive_at = now;
+        self.last_pong_at = Some(now);
+        self.next_ping_at = Some(now + PING_INTERVAL);
     }
 
+    /// Records a failed ping, and schedules the next ping.
     pub(crate) fn ping_failed(&mut self, now: Instant) {
-        self.pong_at = None;
-        self.ping_due = Some(now + PING_INTERVAL);
+        self.last_pong_at = None;
+        self.next_ping_at = Some(now + PING_INTERVAL);
     }
 
-    /// Records a heartbeat that was read at `at`, and returns whether it counts.
-    pub(crate) fn heartbeat(&mut self, at: Instant) -> bool {
-        let (Some(pong_at), Some(due)) = (self.pong_at, &mut self.ping_due) else {
+    /// Records a consensus heartbeat, and returns whether it counts as a sign of life. A heartbeat
+    /// that counts also postpones the next ping.
+    pub(crate) fn heartbeat(&mut self, read_at: Instant) -> bool {
+        // A heartbeat counts only if the last ping was answered and no other is in flight.
+        let (Some(last_pong_at), Some(next_ping_at)) = (self.last_pong_at, &mut self.next_ping_at)
+        else {
             return false;
         };
-        // After a pause of this process, its peers' last heartbeats would make their timeouts look like exits.
-        if at < self.alive_at || at > self.alive_at + PONG_BEFORE_CLOSE {
+
+        // Ignore a heartbeat that is read after a long silence. If this process was paused, its
+        // peers may have timed it out and closed their connections. Their buffered heartbeats would
+        // make those closures look as if the peers had exited.
+        let is_outdated = read_at < self.last_alive_at;
+        let follows_long_silence = read_at > self.last_alive_at + PONG_BEFORE_CLOSE;
+        if is_outdated || follows_long_silence {
             return false;
         }
-        self.alive_at = at;
-        *due = (at + HEARTBEAT_LATE).min(pong_at + PING_INTERVAL_MAX);
+
+        self.last_alive_at = read_at;
+        *next_ping_at = (read_at + HEARTBEAT_LATE).min(last_pong_at + PING_INTERVAL_MAX);
         true
     }
 }

@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Network, limits::COMMAND_QUEUE, metrics::Metrics};
 
-/// Returns a network that drops all that it is given, and its task, which ends as that of [`Network::start`] does.
+/// Returns a network that discards every command, and its task. The task ends under the same
+/// conditions as the task of [`Network::start`].
 pub fn detached(key: PublicKey, registry: &mut Registry) -> (Network, JoinHandle<()>) {
-    let (commands, mut received) = mpsc::channel(COMMAND_QUEUE);
-    let (no_peers, peers) = watch::channel(Arc::default());
+    let (commands, mut command_receiver) = mpsc::channel(COMMAND_QUEUE);
+    let (peers_sender, peers) = watch::channel(Arc::default());
     let shutdown = CancellationToken::new();
     let network = Network {
         key,
@@ -29,10 +30,14 @@ pub fn detached(key: PublicKey, registry: &mut Registry) -> (Network, JoinHandle
         answer_bytes: super::speed::ByteCounter::default(),
         shutdown: shutdown.clone(),
     };
+
     let task = tokio::spawn(async move {
-        while let Some(Some(_)) = shutdown.run_until_cancelled(received.recv()).await {}
-        // Watchers take its end for that of the network.
-        drop(no_peers);
+        // Discard commands until the network is shut down or no handle is left.
+        while let Some(Some(_)) = shutdown.run_until_cancelled(command_receiver.recv()).await {}
+
+        // Keep the sender alive until here: watchers of the peer list treat a closed channel as the
+        // end of the network.
+        drop(peers_sender);
     });
     (network, task)
 }

@@ -10,7 +10,7 @@ use super::{WireError, behaviour::chain_label};
 /// Why the network did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    /// An address cannot be read.
+    /// An address cannot be parsed.
     #[error("{address:?} is not a multiaddress such as /dns4/node1/tcp/50051")]
     Address {
         /// The given text.
@@ -21,13 +21,13 @@ pub enum NetworkError {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The cause of the failure.
         why: ListenFault,
     },
-    /// The library refused its settings.
+    /// libp2p refused its settings.
     #[error("network setup: {detail}")]
     Setup {
-        /// Error of the library.
+        /// The error that libp2p returned.
         detail: String,
     },
 }
@@ -35,22 +35,22 @@ pub enum NetworkError {
 /// Why an address cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenFault {
-    /// The system refuses.
+    /// The operating system returned an error.
     #[error(transparent)]
     System(#[from] io::Error),
-    /// The library has no transport for it.
+    /// libp2p has no transport for the address.
     #[error(transparent)]
     Transport(#[from] TransportError<io::Error>),
     /// The listener was closed at once.
     #[error("closed")]
     Closed,
-    /// The system did not answer in time.
+    /// The operating system did not answer in time.
     #[error("no answer from the system")]
     Late,
 }
 
 impl NetworkError {
-    /// The library refused its settings.
+    /// Returns the error for settings that libp2p refused.
     pub(super) fn setup(detail: impl ToString) -> Self {
         Self::Setup {
             detail: detail.to_string(),
@@ -61,12 +61,12 @@ impl NetworkError {
 /// Why a message was not accepted for sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
-    /// Longer than peers accept.
+    /// The message is larger than peers accept.
     #[error("a message of {found} bytes; peers accept {max}")]
     TooLarge {
-        /// Length.
+        /// The message's size in bytes.
         found: usize,
-        /// Longest.
+        /// The largest size that peers accept, in bytes.
         max: usize,
     },
     /// The network's queue is full; the message was dropped and counted.
@@ -78,6 +78,8 @@ pub enum PublishError {
 }
 
 /// Why a request failed.
+///
+/// A peer that is *charged* for a fault gets penalty points, and enough points get it banned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// No connection to this peer.
@@ -90,16 +92,16 @@ pub enum RequestError {
     #[error("request timed out")]
     Timeout,
     /// The answer began to arrive, but too slowly. The peer was not charged, because the cause may
-    /// be this node's line.
+    /// be this node's own network link.
     #[error(transparent)]
     TooSlow(super::speed::TooSlow),
     /// The connection broke, or the peer declined.
     #[error("no response: {detail}")]
     Declined {
-        /// Error of the library.
+        /// The error that libp2p returned.
         detail: String,
     },
-    /// This node's network was restarted meanwhile.
+    /// This node's network was restarted while the request was open.
     #[error("no response: the network is restarting")]
     Restarted,
     /// The answer cannot be read; the peer was charged for it.
@@ -111,13 +113,13 @@ pub enum RequestError {
     /// The answer breaks a rule; the peer was charged for it.
     #[error("rejected response: {0}")]
     Malformed(#[from] WireError),
-    /// The peer is of another chain, and was charged for it.
+    /// The peer belongs to another chain, and was charged for that.
     #[error("rejected response: it is for chain {}", chain_label(.0))]
     OtherChain(ChainRef),
-    /// More blocks than asked for; the peer was charged for it.
+    /// The answer has more blocks than were requested; the peer was charged for it.
     #[error("rejected response: {found} blocks, requested {asked}")]
     TooMany {
-        /// Blocks of the answer.
+        /// Number of blocks in the answer.
         found: usize,
         /// Number of requested blocks.
         asked: u32,

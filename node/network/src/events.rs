@@ -17,9 +17,9 @@ use super::{
     metrics::Metrics,
 };
 
-/// Sizes of the queued events.
+/// The total size of the queued events, for each kind of event that has a byte limit.
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueuedSizes {
     consensus_bytes: AtomicUsize,
     transaction_bytes: AtomicUsize,
     record_bytes: AtomicUsize,
@@ -29,76 +29,79 @@ struct Waiting {
 #[derive(Debug)]
 pub struct NetworkEvents {
     receiver: mpsc::Receiver<NetworkEvent>,
-    waiting: Arc<Waiting>,
+    queued_sizes: Arc<QueuedSizes>,
 }
 
 impl NetworkEvents {
-    /// The next event; `None` when the network has ended.
+    /// Waits for the next event. Returns `None` when the network has ended.
     pub async fn recv(&mut self) -> Option<NetworkEvent> {
         let event = self.receiver.recv().await?;
-        self.taken(&event);
+        self.release_bytes_of(&event);
         Some(event)
     }
 
-    /// The next event, if one waits.
+    /// Returns the next event, if one is queued.
     pub fn try_recv(&mut self) -> Option<NetworkEvent> {
         let event = self.receiver.try_recv().ok()?;
-        self.taken(&event);
+        self.release_bytes_of(&event);
         Some(event)
     }
 
-    fn taken(&self, event: &NetworkEvent) {
+    /// Subtracts the size of an event that has left the queue from the total of its kind.
+    fn release_bytes_of(&self, event: &NetworkEvent) {
         match event {
             NetworkEvent::Consensus { bytes, .. } => {
-                let waiting = &self.waiting.consensus_bytes;
-                waiting.fetch_sub(bytes.len(), Ordering::Relaxed);
+                let queued_bytes = &self.queued_sizes.consensus_bytes;
+                queued_bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
             }
             NetworkEvent::Record { bytes, .. } => {
-                let waiting = &self.waiting.record_bytes;
-                waiting.fetch_sub(bytes.len(), Ordering::Relaxed);
+                let queued_bytes = &self.queued_sizes.record_bytes;
+                queued_bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
             }
             NetworkEvent::Transactions { transactions, .. } => {
-                let waiting = &self.waiting.transaction_bytes;
-                waiting.fetch_sub(size_of_all(transactions), Ordering::Relaxed);
+                let queued_bytes = &self.queued_sizes.transaction_bytes;
+                queued_bytes.fetch_sub(total_bytes(transactions), Ordering::Relaxed);
             }
             _ => {}
         }
     }
 }
 
-fn size_of_all(transactions: &[Bytes]) -> usize {
+fn total_bytes(transactions: &[Bytes]) -> usize {
     transactions.iter().map(|tx| tx.len()).sum()
 }
 
-/// The sending side of [`NetworkEvents`]; never waits.
+/// The sending side of [`NetworkEvents`]. It never waits.
 pub(crate) struct EventSender {
     sender: mpsc::Sender<NetworkEvent>,
-    waiting: Arc<Waiting>,
+    queued_sizes: Arc<QueuedSizes>,
     metrics: Metrics,
 }
 
 impl EventSender {
     /// Queues an event for the node, or drops and counts it. Returns whether it was queued.
     pub(crate) fn offer(&self, event: NetworkEvent) -> bool {
-        let (kind, size, waiting, max_bytes, room) = match &event {
+        // `reserved_slots` is how many slots of the queue an event of this kind must leave free, so
+        // that it cannot displace more important events, such as consensus messages.
+        let (kind, event_bytes, queued_bytes, max_queued_bytes, reserved_slots) = match &event {
             NetworkEvent::Consensus { bytes, .. } => (
                 "consensus",
                 bytes.len(),
-                Some(&self.waiting.consensus_bytes),
+                Some(&self.queued_sizes.consensus_bytes),
                 MAX_QUEUED_CONSENSUS_BYTES,
                 0,
             ),
             NetworkEvent::Transactions { transactions, .. } => (
                 "transactions",
-                size_of_all(transactions),
-                Some(&self.waiting.transaction_bytes),
+                total_bytes(transactions),
+                Some(&self.queued_sizes.transaction_bytes),
                 MAX_QUEUED_TRANSACTION_BYTES,
                 EVENT_QUEUE / 2,
             ),
             NetworkEvent::Record { bytes, .. } => (
                 "records",
                 bytes.len(),
-                Some(&self.waiting.record_bytes),
+                Some(&self.queued_sizes.record_bytes),
                 MAX_QUEUED_RECORD_BYTES,
                 EVENT_QUEUE / 2,
             ),
@@ -111,42 +114,46 @@ impl EventSender {
             NetworkEvent::Connected(_) => ("connected", 0, None, 0, 0),
             NetworkEvent::Disconnected(_) => ("disconnected", 0, None, 0, 0),
         };
-        let full = waiting.is_some_and(|bytes| bytes.load(Ordering::Relaxed) + size > max_bytes);
-        if full || self.sender.capacity() <= room {
+
+        let exceeds_byte_limit = queued_bytes
+            .is_some_and(|total| total.load(Ordering::Relaxed) + event_bytes > max_queued_bytes);
+        if exceeds_byte_limit || self.sender.capacity() <= reserved_slots {
             self.metrics.dropped(kind);
             if kind == "consensus" {
                 tracing::warn!("dropping consensus messages: the node is not keeping up");
             }
             return false;
         }
-        if let Some(bytes) = waiting {
-            bytes.fetch_add(size, Ordering::Relaxed);
+
+        if let Some(total) = queued_bytes {
+            total.fetch_add(event_bytes, Ordering::Relaxed);
         }
-        // There is room, and this is the only sender; a closed channel means that the node ends.
-        let sent = self.sender.try_send(event).is_ok();
-        if sent {
+
+        // The queue has room and this is its only sender, so sending fails only if the channel is
+        // closed because the node is shutting down.
+        let is_queued = self.sender.try_send(event).is_ok();
+        if is_queued {
             self.metrics.received(kind);
         }
-        sent
+        is_queued
     }
 }
 
-/// The channel for events.
+/// Creates the queue of events, and returns its two ends.
 pub(crate) fn event_channel(metrics: Metrics) -> (EventSender, NetworkEvents) {
     let (sender, receiver) = mpsc::channel(EVENT_QUEUE);
-    let waiting = Arc::new(Waiting::default());
+    let queued_sizes = Arc::new(QueuedSizes::default());
+
     let events = NetworkEvents {
         receiver,
-        waiting: waiting.clone(),
+        queued_sizes: queued_sizes.clone(),
     };
-    (
-        EventSender {
-            sender,
-            waiting,
-            metrics,
-        },
-        events,
-    )
+    let event_sender = EventSender {
+        sender,
+        queued_sizes,
+        metrics,
+    };
+    (event_sender, events)
 }
 
 #[cfg(test)]

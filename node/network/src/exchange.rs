@@ -1,4 +1,4 @@
-//! The service's side of requests and responses: status, sync, direct transactions.
+//! How the service sends and answers requests: status, sync, and transactions for a single peer.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -20,6 +20,7 @@ use super::{
 };
 
 impl Service {
+    /// Sends a sync request to a peer. The response, or the error, is delivered to `reply`.
     pub(super) fn request_blocks(
         &mut self,
         peer: PublicKey,
@@ -35,8 +36,8 @@ impl Service {
             None
         };
         if let Some(error) = refused {
-            // An error means that the caller has stopped waiting; the same holds for all replies
-            // here.
+            // Sending a reply fails only if the caller has stopped waiting, so this file ignores
+            // all such failures.
             let _ = reply.send(Err(error));
             return;
         }
@@ -49,6 +50,7 @@ impl Service {
         self.blocks.insert(id, (peer, reply));
     }
 
+    /// Sends the response to a peer's sync request.
     pub(super) fn send_blocks(
         &mut self,
         peer: &PublicKey,
@@ -63,6 +65,7 @@ impl Service {
         let _ = sync.send_response(channel, (response, transfer));
     }
 
+    /// Starts a status exchange with a peer. The result is delivered to `reply`, if there is one.
     pub(super) fn request_status(&mut self, peer: PublicKey, reply: Option<StatusReply>) {
         let refused = if !self.is_connected(&peer) {
             Some(RequestError::NotConnected)
@@ -78,6 +81,7 @@ impl Service {
             }
             return;
         }
+
         let status = self.own_status(&peer);
         let id = self
             .behaviour()
@@ -91,7 +95,10 @@ impl Service {
         let status = (self.parts.status)(peer);
         let mut wire = WireStatus::from(status.clone());
         wire.pushes = self.parts.peers.can_push(peer);
-        // The older status in an open request may arrive after this one.
+
+        // An open request to the peer carries an older status, which may arrive after this status.
+        // A node that pushes changes then cannot rely on the peer holding the newer status, so it
+        // does not record that status as sent.
         let may_overtake = self.statuses.values().any(|(asked, _)| asked == peer);
         if !wire.pushes || !may_overtake {
             self.parts.peers.status_sent(peer, status);
@@ -99,11 +106,14 @@ impl Service {
         wire
     }
 
+    /// Sends transactions to one peer. Drops them if the peer is not connected, or if too many
+    /// requests are open.
     pub(super) fn send_transactions(&mut self, to: PublicKey, batch: Vec<Bytes>) {
         if !self.is_connected(&to) || self.transactions >= MAX_OPEN_REQUESTS {
             self.parts.metrics.dropped("transactions_out");
             return;
         }
+
         let transactions = batch.into_iter().map(WireBytes).collect();
         let request = TransactionsRequest { transactions };
         self.behaviour()
@@ -113,13 +123,13 @@ impl Service {
     }
 
     /// Handles the status of a peer, whichever side started the exchange.
-    fn take_status(
+    fn on_peer_status(
         &mut self,
         now: Instant,
         peer: PublicKey,
         wire: WireStatus,
     ) -> Result<PeerStatus, RequestError> {
-        let pushes = wire.pushes;
+        let peer_pushes_changes = wire.pushes;
         let status = PeerStatus::try_from(wire).map_err(|error| {
             self.charge(&peer, Fault::Garbage);
             RequestError::from(error)
@@ -128,20 +138,27 @@ impl Service {
             self.charge(&peer, Fault::WrongChain);
             return Err(RequestError::OtherChain(status.chain));
         }
+
         let now_s = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or(Duration::ZERO)
             .as_secs();
         self.parts.peers.status(now, now_s, &peer, status.clone());
         self.announce_changes(now);
-        let is_taken = self.parts.events.offer(NetworkEvent::StatusOf {
+
+        // Rely on the peer's promise to push changes only if the node gets this status. If the
+        // event is dropped, the status has to be requested again.
+        let is_queued = self.parts.events.offer(NetworkEvent::StatusOf {
             peer,
             status: status.clone(),
         });
-        self.parts.peers.set_pushes(&peer, pushes && is_taken);
+        self.parts
+            .peers
+            .set_pushes(&peer, peer_pushes_changes && is_queued);
         Ok(status)
     }
 
+    /// Handles an event of the status protocol.
     pub(super) fn on_status(
         &mut self,
         now: Instant,
@@ -155,11 +172,12 @@ impl Service {
                     let Some((from, request)) = self.admit_request(now, &peer, request) else {
                         return;
                     };
-                    // The answer is sent first, so that a peer of another chain learns why it is
-                    // disconnected.
-                    let own = self.own_status(&from);
-                    let _ = self.behaviour().status.send_response(channel, own);
-                    let _ = self.take_status(now, from, request);
+
+                    // Answer before checking the peer's status, so that a peer of another chain
+                    // learns why it is disconnected.
+                    let own_status = self.own_status(&from);
+                    let _ = self.behaviour().status.send_response(channel, own_status);
+                    let _ = self.on_peer_status(now, from, request);
                 }
                 rr::Message::Response {
                     request_id,
@@ -167,7 +185,7 @@ impl Service {
                 } => {
                     if let Some((from, reply)) = self.statuses.remove(&request_id) {
                         self.parts.peers.status_closed(now, &from);
-                        let status = self.take_status(now, from, response);
+                        let status = self.on_peer_status(now, from, response);
                         if let Some(reply) = reply {
                             let _ = reply.send(status);
                         }
@@ -179,7 +197,7 @@ impl Service {
             } => {
                 if let Some((from, reply)) = self.statuses.remove(&request_id) {
                     self.parts.peers.status_closed(now, &from);
-                    let error = self.failed(&from, error);
+                    let error = self.on_request_failure(&from, error);
                     if let Some(reply) = reply {
                         let _ = reply.send(Err(error));
                     }
@@ -190,6 +208,7 @@ impl Service {
         }
     }
 
+    /// Handles an event of the sync protocol.
     pub(super) fn on_sync(
         &mut self,
         now: Instant,
@@ -202,48 +221,25 @@ impl Service {
                     channel,
                     ..
                 } => {
-                    let (Some((from, request)), Some(commands)) = (
-                        self.admit_request(now, &peer, request),
-                        self.parts.own_commands.upgrade(),
-                    ) else {
+                    let Some((from, request)) = self.admit_request(now, &peer, request) else {
+                        return;
+                    };
+                    let Some(commands) = self.parts.own_commands.upgrade() else {
                         return;
                     };
                     if request.count as usize > MAX_SYNC_BLOCKS {
                         self.charge(&from, Fault::Oversized);
                         return;
                     }
+
                     let reply = BlocksReply {
                         peer: from,
                         channel,
                         commands,
                     };
-                    self.parts.events.offer(match request.locked {
-                        None if request.snapshot.is_some() => NetworkEvent::SnapshotWanted {
-                            from,
-                            request: request.snapshot.unwrap_or_default().into_vec().into(),
-                            reply,
-                        },
-                        None if request.pool.is_some() => NetworkEvent::PoolWanted {
-                            request: request.pool.unwrap_or_default().into_vec().into(),
-                            reply,
-                        },
-                        Some(block) => NetworkEvent::LockedWanted {
-                            block: Hash(block.into_array()),
-                            reply,
-                        },
-                        None if request.receipts => NetworkEvent::ReceiptsWanted {
-                            first: request.from,
-                            count: request.items(),
-                            reply,
-                        },
-                        None => NetworkEvent::BlocksWanted {
-                            from,
-                            first: request.from,
-                            count: request.count,
-                            unverified: request.unverified,
-                            reply,
-                        },
-                    });
+                    self.parts
+                        .events
+                        .offer(sync_request_event(from, request, reply));
                 }
                 rr::Message::Response {
                     request_id,
@@ -258,7 +254,7 @@ impl Service {
                 request_id, error, ..
             } => {
                 if let Some((from, reply)) = self.blocks.remove(&request_id) {
-                    let error = self.failed(&from, error);
+                    let error = self.on_request_failure(&from, error);
                     let _ = reply.send(Err(error));
                 }
             }
@@ -267,6 +263,7 @@ impl Service {
         }
     }
 
+    /// Handles an event of the protocol that sends transactions to a single peer.
     pub(super) fn on_transactions(
         &mut self,
         now: Instant,
@@ -280,6 +277,7 @@ impl Service {
                     let Some((from, request)) = self.admit_request(now, &peer, request) else {
                         return;
                     };
+
                     let transactions: Vec<Bytes> =
                         request.transactions.into_iter().map(|tx| tx.0).collect();
                     let bytes = transactions.iter().map(|tx| tx.len()).sum();
@@ -289,13 +287,15 @@ impl Service {
                         self.charge(&from, Fault::Flood);
                         return;
                     }
+
                     let count = transactions.len() as u32;
-                    let offered = self.parts.events.offer(NetworkEvent::Transactions {
+                    let is_queued = self.parts.events.offer(NetworkEvent::Transactions {
                         from,
                         transactions,
                         token: None,
                     });
-                    let taken = if offered { count } else { 0 };
+
+                    let taken = if is_queued { count } else { 0 };
                     let response = TransactionsResponse { taken };
                     let _ = self
                         .behaviour()
@@ -309,7 +309,7 @@ impl Service {
             rr::Event::OutboundFailure { peer, error, .. } => {
                 self.transactions = self.transactions.saturating_sub(1);
                 if let Some(key) = public_key(&peer) {
-                    self.failed(&key, error);
+                    self.on_request_failure(&key, error);
                 }
             }
             // The peer gave up, or was declined.
@@ -317,8 +317,8 @@ impl Service {
         }
     }
 
-    /// Returns the peer and its request, unless the request is unreadable or exceeds the rate
-    /// limit.
+    /// Returns the peer's key and its request. Penalises the peer and returns `None` if the request
+    /// is malformed or exceeds the rate limit.
     fn admit_request<T>(
         &mut self,
         now: Instant,
@@ -334,18 +334,27 @@ impl Service {
                 return None;
             }
         };
-        if self.parts.peers.allowance(now, &key, Traffic::Request, 0) {
-            return Some((key, request));
+
+        let is_within_rate_limit = self.parts.peers.allowance(now, &key, Traffic::Request, 0);
+        if !is_within_rate_limit {
+            self.parts.metrics.dropped("rate");
+            self.charge(&key, Fault::Flood);
+            return None;
         }
-        self.parts.metrics.dropped("rate");
-        self.charge(&key, Fault::Flood);
-        None
+        Some((key, request))
     }
 
-    fn failed(&mut self, peer: &PublicKey, failure: rr::OutboundFailure) -> RequestError {
+    /// Converts the failure of an outbound request to an error, and penalises the peer if it is at
+    /// fault.
+    fn on_request_failure(
+        &mut self,
+        peer: &PublicKey,
+        failure: rr::OutboundFailure,
+    ) -> RequestError {
         match failure {
             rr::OutboundFailure::Timeout => {
-                // On a slow line, an honest peer's short answers wait behind its long ones.
+                // Do not penalise a peer during a sync transfer: on a slow link, an honest peer's
+                // short responses queue behind its long responses.
                 if !self.parts.peers.is_transferring(Instant::now(), peer) {
                     self.charge(peer, Fault::Unanswered);
                 }
@@ -365,5 +374,49 @@ impl Service {
                 detail: failure.to_string(),
             },
         }
+    }
+}
+
+/// Returns the event that asks the node to serve a sync request. If the request sets several of the
+/// fields that select what it asks for, the first one in the order below wins.
+fn sync_request_event(from: PublicKey, request: SyncRequest, reply: BlocksReply) -> NetworkEvent {
+    let item_count = request.items();
+
+    if let Some(block_hash) = request.locked {
+        return NetworkEvent::LockedWanted {
+            block: Hash(block_hash.into_array()),
+            reply,
+        };
+    }
+
+    if let Some(snapshot_request) = request.snapshot {
+        return NetworkEvent::SnapshotWanted {
+            from,
+            request: snapshot_request.into_vec().into(),
+            reply,
+        };
+    }
+
+    if let Some(pool_request) = request.pool {
+        return NetworkEvent::PoolWanted {
+            request: pool_request.into_vec().into(),
+            reply,
+        };
+    }
+
+    if request.receipts {
+        return NetworkEvent::ReceiptsWanted {
+            first: request.from,
+            count: item_count,
+            reply,
+        };
+    }
+
+    NetworkEvent::BlocksWanted {
+        from,
+        first: request.from,
+        count: request.count,
+        unverified: request.unverified,
+        reply,
     }
 }

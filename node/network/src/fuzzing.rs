@@ -1,7 +1,7 @@
-//! The decoders of what peers send, for the list of all decoders in `tests/decoders`; nothing else uses them.
+//! Entry points for fuzzing the decoders of what peers send. Only `tests/decoders` uses them.
 //!
-//! Each takes the bytes of one message and returns the message as it would be sent on; `None` where the bytes are
-//! refused.
+//! Each decoder takes the bytes of one message, and returns the message encoded again, or `None` if
+//! the bytes are refused. The `encode_*` functions build valid samples.
 
 use alloy_primitives::Bytes;
 use axolotl_common::PublicKey;
@@ -21,111 +21,132 @@ use super::{
     },
 };
 
-static NAME: StreamProtocol = StreamProtocol::new("/fuzzing");
+static PROTOCOL: StreamProtocol = StreamProtocol::new("/fuzzing");
 
-/// Reads a request and writes it again, with what it holds after `check`.
-fn request<Q, R>(
+/// Decodes a request, passes it through `check`, and encodes the result.
+fn round_trip_request<Request, Response>(
     max_bytes: usize,
     mut bytes: &[u8],
-    check: impl FnOnce(Q) -> Option<Q>,
+    check: impl FnOnce(Request) -> Option<Request>,
 ) -> Option<Vec<u8>>
 where
-    LimitedCodec<Q, R>: Codec<Protocol = StreamProtocol, Request = Incoming<Q>, Response = R>,
+    LimitedCodec<Request, Response>:
+        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
 {
-    let mut codec = LimitedCodec::<Q, R>::new(max_bytes, max_bytes);
-    // Memory never makes a reader wait.
-    let read = codec.read_request(&NAME, &mut bytes).now_or_never()?;
-    let Ok(Incoming::Good(request)) = read else {
+    let mut codec = LimitedCodec::<Request, Response>::new(max_bytes, max_bytes);
+
+    // I/O on memory never waits, so the codec's futures are ready at once.
+    let decoded = codec.read_request(&PROTOCOL, &mut bytes).now_or_never()?;
+    let Ok(Incoming::Good(request)) = decoded else {
         return None;
     };
-    let (request, mut sent) = (Incoming::Good(check(request)?), Vec::new());
-    let written = codec.write_request(&NAME, &mut sent, request);
-    written.now_or_never()?.ok()?;
-    Some(sent)
+    let request = Incoming::Good(check(request)?);
+
+    let mut encoded = Vec::new();
+    codec
+        .write_request(&PROTOCOL, &mut encoded, request)
+        .now_or_never()?
+        .ok()?;
+    Some(encoded)
 }
 
-/// As [`request`], for a response.
-fn response<Q, R>(
+/// Decodes a response, passes it through `check`, and encodes the result.
+fn round_trip_response<Request, Response>(
     max_bytes: usize,
     mut bytes: &[u8],
-    check: impl FnOnce(R) -> Option<R>,
+    check: impl FnOnce(Response) -> Option<Response>,
 ) -> Option<Vec<u8>>
 where
-    LimitedCodec<Q, R>: Codec<Protocol = StreamProtocol, Request = Incoming<Q>, Response = R>,
+    LimitedCodec<Request, Response>:
+        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
 {
-    let mut codec = LimitedCodec::<Q, R>::new(max_bytes, max_bytes);
-    let read = codec.read_response(&NAME, &mut bytes).now_or_never()?;
-    let (response, mut sent) = (check(read.ok()?)?, Vec::new());
-    let written = codec.write_response(&NAME, &mut sent, response);
-    written.now_or_never()?.ok()?;
-    Some(sent)
+    let mut codec = LimitedCodec::<Request, Response>::new(max_bytes, max_bytes);
+
+    let decoded = codec.read_response(&PROTOCOL, &mut bytes).now_or_never()?;
+    let response = check(decoded.ok()?)?;
+
+    let mut encoded = Vec::new();
+    codec
+        .write_response(&PROTOCOL, &mut encoded, response)
+        .now_or_never()?
+        .ok()?;
+    Some(encoded)
 }
 
-/// A status.
+/// Round-trips a status.
 pub fn status(bytes: &[u8]) -> Option<Vec<u8>> {
-    request::<WireStatus, WireStatus>(MAX_STATUS_BYTES, bytes, |wire| {
+    round_trip_request::<WireStatus, WireStatus>(MAX_STATUS_BYTES, bytes, |wire| {
         Some(PeerStatus::try_from(wire).ok()?.into())
     })
 }
 
-/// The status of a peer as it is sent, a sample.
+/// Encodes a sample status.
 pub fn encode_status(status: PeerStatus) -> Vec<u8> {
     encode::<WireStatus, WireStatus>(status.into())
 }
 
-/// A request for blocks, or for one item.
+/// Round-trips a request for blocks, or for one item.
 pub fn sync_request(bytes: &[u8]) -> Option<Vec<u8>> {
-    request::<SyncRequest, SyncResponse>(MAX_SYNC_REQUEST_BYTES, bytes, Some)
+    round_trip_request::<SyncRequest, SyncResponse>(MAX_SYNC_REQUEST_BYTES, bytes, Some)
 }
 
-/// A request for blocks as it is sent, a sample.
+/// Encodes a sample request for blocks.
 pub fn encode_sync_request(from: axolotl_common::Height, count: u32) -> Vec<u8> {
     encode::<SyncRequest, SyncResponse>(SyncRequest::blocks(from, count))
 }
 
-/// Blocks with their proofs.
+/// Round-trips a response that holds blocks with their proofs.
 pub fn sync_response(bytes: &[u8]) -> Option<Vec<u8>> {
-    response::<SyncRequest, SyncResponse>(MAX_SYNC_RESPONSE_BYTES, bytes, |wire| {
+    round_trip_response::<SyncRequest, SyncResponse>(MAX_SYNC_RESPONSE_BYTES, bytes, |wire| {
         Some(Vec::<SyncBlock>::try_from(wire).ok()?.into())
     })
 }
 
-/// Blocks as they are sent, a sample.
+/// Encodes a sample response with blocks.
 pub fn encode_sync_response(blocks: Vec<SyncBlock>) -> Vec<u8> {
     encode::<SyncResponse, SyncResponse>(blocks.into())
 }
 
-/// Transactions sent to one peer.
+/// Round-trips a request that sends transactions to one peer.
 pub fn transactions_request(bytes: &[u8]) -> Option<Vec<u8>> {
-    let max = MAX_TRANSACTIONS_MESSAGE_BYTES;
-    request::<TransactionsRequest, TransactionsResponse>(max, bytes, Some)
+    let max_bytes = MAX_TRANSACTIONS_MESSAGE_BYTES;
+    round_trip_request::<TransactionsRequest, TransactionsResponse>(max_bytes, bytes, Some)
 }
 
-/// The answer to them.
+/// Round-trips the response to a request with transactions.
 pub fn transactions_response(bytes: &[u8]) -> Option<Vec<u8>> {
-    response::<TransactionsRequest, TransactionsResponse>(64, bytes, Some)
+    round_trip_response::<TransactionsRequest, TransactionsResponse>(64, bytes, Some)
 }
 
-/// Gossiped transactions.
+/// Round-trips a gossip message with transactions.
 pub fn gossiped_transactions(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (max, count) = (MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_PER_MESSAGE);
-    let transactions = decode_transactions(bytes, max, count).ok()?;
+    let transactions = decode_transactions(
+        bytes,
+        MAX_TRANSACTIONS_MESSAGE_BYTES,
+        MAX_TRANSACTIONS_PER_MESSAGE,
+    )
+    .ok()?;
     Some(encode_gossiped_transactions(&transactions))
 }
 
-/// Transactions as they are gossiped, a sample.
+/// Encodes a sample gossip message with transactions.
 pub fn encode_gossiped_transactions(transactions: &[Bytes]) -> Vec<u8> {
-    let (max, count) = (MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_PER_MESSAGE);
-    let mut messages = encode_transactions(transactions, max, count).into_iter();
-    messages.next().unwrap_or_else(|| vec![0; 4])
+    let messages = encode_transactions(
+        transactions,
+        MAX_TRANSACTIONS_MESSAGE_BYTES,
+        MAX_TRANSACTIONS_PER_MESSAGE,
+    );
+
+    // An empty list yields no message, so encode it here: a count of zero.
+    messages.into_iter().next().unwrap_or_else(|| vec![0; 4])
 }
 
-/// The file with the addresses of peers.
+/// Round-trips the peer book, the file with the addresses of peers.
 pub fn peer_book(bytes: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&Book::parse(bytes).ok()?).ok()
 }
 
-/// A sample of that file.
+/// Encodes a sample peer book.
 pub fn encode_peer_book(key: PublicKey, address: &str) -> Vec<u8> {
     let peer = super::book::BookPeer {
         public_key: key,
@@ -135,15 +156,19 @@ pub fn encode_peer_book(key: PublicKey, address: &str) -> Vec<u8> {
     serde_json::to_vec(&Book::new(vec![peer])).unwrap_or_default()
 }
 
-fn encode<Q, R>(request: Q) -> Vec<u8>
+fn encode<Request, Response>(request: Request) -> Vec<u8>
 where
-    LimitedCodec<Q, R>: Codec<Protocol = StreamProtocol, Request = Incoming<Q>, Response = R>,
+    LimitedCodec<Request, Response>:
+        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
 {
-    let (mut codec, mut sent) = (LimitedCodec::<Q, R>::new(0, 0), Vec::new());
-    let written = codec.write_request(&NAME, &mut sent, Incoming::Good(request));
-    written
+    // The size limits apply only to reading.
+    let mut codec = LimitedCodec::<Request, Response>::new(0, 0);
+
+    let mut encoded = Vec::new();
+    codec
+        .write_request(&PROTOCOL, &mut encoded, Incoming::Good(request))
         .now_or_never()
         .and_then(Result::ok)
         .unwrap_or_default();
-    sent
+    encoded
 }

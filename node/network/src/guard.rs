@@ -1,16 +1,18 @@
 //! Watches the gossip streams, and announces this node's subscriptions on every connection of a
 //! peer.
 //!
-//! gossipsub 0.50 announces subscriptions on the first connection of a peer only (rust-libp2p issue 5097). When a
-//! connection has failed for the peer but still looks open on this side, the peer reconnects on a second one,
-//! receives no subscriptions, and publishes nothing to this node from then on: its votes are lost while both are
-//! "connected". So each connection is reported to gossipsub as if it were the first, which makes it announce the
-//! subscriptions, and once more when one of several ends: the announcement may have been lost on the dead one.
+//! gossipsub 0.50 announces subscriptions only on a peer's first connection (rust-libp2p issue
+//! 5097). If a connection has failed for the peer but still looks open on this side, the peer opens
+//! a second connection, receives no subscriptions, and publishes nothing to this node from then on.
+//! Its votes are lost although both sides seem connected. To prevent that, every connection is
+//! reported to gossipsub as if it were the first, which makes gossipsub announce the subscriptions.
+//! The report is repeated when one of several connections closes, because the announcement may have
+//! been lost on the dead connection.
 //!
 //! When a peer sends a gossip frame that is too long or does not decode, libp2p ends that stream
-//! without notifying us: what the peer writes to it is lost, and it may open the next one. An honest
-//! peer opens one stream per connection, so a second stream reveals such a frame and is charged to
-//! the peer.
+//! without notifying us. Whatever the peer writes to the stream is lost, and the peer may open
+//! another. An honest peer opens one stream per connection, so a second stream reveals such a
+//! frame, and the peer is penalised for it.
 
 use std::{
     collections::VecDeque,
@@ -30,13 +32,14 @@ use libp2p::{
 /// A behaviour whose inbound streams are counted.
 pub(crate) struct Guarded<B> {
     pub(crate) inner: B,
-    reopened: VecDeque<PeerId>,
+    /// The peers for which a [`GuardedEvent::Reopened`] is yet to be emitted.
+    peers_with_reopened_stream: VecDeque<PeerId>,
 }
 
 /// Events of [`Guarded`].
 #[derive(Debug)]
 pub(crate) enum GuardedEvent<E> {
-    /// An event of the behaviour inside.
+    /// An event of the wrapped behaviour.
     Inner(E),
     /// The peer opened a further stream on a connection.
     Reopened(PeerId),
@@ -46,7 +49,7 @@ impl<B> Guarded<B> {
     pub(crate) fn new(inner: B) -> Self {
         Self {
             inner,
-            reopened: VecDeque::new(),
+            peers_with_reopened_stream: VecDeque::new(),
         }
     }
 }
@@ -54,16 +57,26 @@ impl<B> Guarded<B> {
 impl<B: NetworkBehaviour> Guarded<B> {
     /// Announces the subscriptions to a connected peer again.
     pub(crate) fn announce(&mut self, peer: PeerId) {
-        let nowhere = ConnectedPoint::Listener {
+        let placeholder_endpoint = ConnectedPoint::Listener {
             local_addr: Multiaddr::empty(),
             send_back_addr: Multiaddr::empty(),
         };
-        self.greet(peer, ConnectionId::new_unchecked(0), &nowhere);
+        self.report_as_first_connection(
+            peer,
+            ConnectionId::new_unchecked(0),
+            &placeholder_endpoint,
+        );
     }
 
-    /// Reports a connection to gossipsub as the peer's first. gossipsub uses the peer id only, except for
-    /// scores by address, which are disabled.
-    fn greet(&mut self, peer_id: PeerId, connection_id: ConnectionId, endpoint: &ConnectedPoint) {
+    /// Reports a connection to gossipsub as the peer's first, so that gossipsub announces the
+    /// subscriptions. Only the peer id matters: gossipsub uses the other arguments only to score
+    /// peers by address, which is disabled.
+    fn report_as_first_connection(
+        &mut self,
+        peer_id: PeerId,
+        connection_id: ConnectionId,
+        endpoint: &ConnectedPoint,
+    ) {
         let established = ConnectionEstablished {
             peer_id,
             connection_id,
@@ -129,7 +142,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
             FromSwarm::ConnectionEstablished(established) => {
-                self.greet(
+                self.report_as_first_connection(
                     established.peer_id,
                     established.connection_id,
                     established.endpoint,
@@ -137,8 +150,14 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
             }
             FromSwarm::ConnectionClosed(closed) => {
                 self.inner.on_swarm_event(event);
+
+                // The announcement of subscriptions may have been lost on the closed connection.
                 if closed.remaining_established > 0 {
-                    self.greet(closed.peer_id, closed.connection_id, closed.endpoint);
+                    self.report_as_first_connection(
+                        closed.peer_id,
+                        closed.connection_id,
+                        closed.endpoint,
+                    );
                 }
             }
             event => self.inner.on_swarm_event(event),
@@ -153,7 +172,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
     ) {
         match event {
             HandlerEvent::Inner(event) => self.inner.on_connection_handler_event(peer, id, event),
-            HandlerEvent::Reopened => self.reopened.push_back(peer),
+            HandlerEvent::Reopened => self.peers_with_reopened_stream.push_back(peer),
         }
     }
 
@@ -161,7 +180,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
-        if let Some(peer) = self.reopened.pop_front() {
+        if let Some(peer) = self.peers_with_reopened_stream.pop_front() {
             return Poll::Ready(ToSwarm::GenerateEvent(GuardedEvent::Reopened(peer)));
         }
         self.inner
@@ -180,16 +199,16 @@ pub(crate) enum HandlerEvent<E> {
 /// A connection handler whose inbound streams are counted.
 pub(crate) struct GuardedHandler<H> {
     inner: H,
-    streams: u32,
-    reopened: bool,
+    inbound_stream_count: u32,
+    has_unreported_reopening: bool,
 }
 
 impl<H> GuardedHandler<H> {
     fn new(inner: H) -> Self {
         Self {
             inner,
-            streams: 0,
-            reopened: false,
+            inbound_stream_count: 0,
+            has_unreported_reopening: false,
         }
     }
 }
@@ -216,7 +235,7 @@ impl<H: ConnectionHandler> ConnectionHandler for GuardedHandler<H> {
     ) -> Poll<
         ConnectionHandlerEvent<Self::OutboundProtocol, Self::OutboundOpenInfo, Self::ToBehaviour>,
     > {
-        if std::mem::take(&mut self.reopened) {
+        if std::mem::take(&mut self.has_unreported_reopening) {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(
                 HandlerEvent::Reopened,
             ));
@@ -247,8 +266,8 @@ impl<H: ConnectionHandler> ConnectionHandler for GuardedHandler<H> {
         >,
     ) {
         if matches!(event, ConnectionEvent::FullyNegotiatedInbound(_)) {
-            self.streams = self.streams.saturating_add(1);
-            self.reopened |= self.streams > 1;
+            self.inbound_stream_count = self.inbound_stream_count.saturating_add(1);
+            self.has_unreported_reopening |= self.inbound_stream_count > 1;
         }
         self.inner.on_connection_event(event);
     }

@@ -27,13 +27,14 @@ use super::{
     sync_codec::{Transfer, WithTransfer},
 };
 
-/// The speed that the answer to a sync request must keep.
-const SYNC_SPEED: MinSpeed = MinSpeed::floor(SYNC_TIMEOUT);
+/// The minimum speed at which the answer to a sync request must arrive.
+const MIN_SYNC_SPEED: MinSpeed = MinSpeed::floor(SYNC_TIMEOUT);
 
-/// Room that CBOR takes in a direct message with transactions, beyond what gossip takes.
-const CBOR_ROOM_BYTES: usize = 16 << 10;
+/// How much larger a batch of transactions may be in CBOR, as it is sent to a single peer, than in
+/// the gossip encoding.
+const CBOR_OVERHEAD_BYTES: usize = 16 << 10;
 const _: () = assert!(
-    axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES as usize + 2 * CBOR_ROOM_BYTES
+    axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES as usize + 2 * CBOR_OVERHEAD_BYTES
         <= MAX_TRANSACTIONS_MESSAGE_BYTES,
     "the largest transaction of any chain can be relayed"
 );
@@ -47,12 +48,12 @@ pub struct NetworkConfig {
     pub chain: ChainRef,
     /// Listen address; port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Addresses that are advertised to peers, such as `/dns4/node1/tcp/50051`. Empty: the
-    /// addresses that the node listens on.
+    /// Addresses that are advertised to peers, such as `/dns4/node1/tcp/50051`. If the list is
+    /// empty, the node advertises the addresses that it listens on.
     pub advertise: Vec<String>,
-    /// Largest block of the chain, bytes.
+    /// The chain's limit on the size of a block.
     pub max_block_bytes: usize,
-    /// The peer book file; `None`: addresses are lost when the process ends.
+    /// The file that stores the addresses of peers. Without it, they are lost when the process ends.
     pub book: Option<PathBuf>,
     /// Name and version of the program, sent to peers.
     pub agent: String,
@@ -66,9 +67,10 @@ pub type StatusSource = Arc<dyn Fn(&PublicKey) -> PeerStatus + Send + Sync>;
 pub struct MessageToken {
     pub(crate) id: MessageId,
     pub(crate) source: PeerId,
-    /// Whether its author sent it to every validator, so that nobody relays it.
+    /// Whether the message came on a direct topic: its author sent it to every validator, so nobody
+    /// relays it.
     pub(crate) is_direct: bool,
-    /// When the message was read; its verdict may be taken a second later.
+    /// When the message was read. The service may handle its verdict as much as a second later.
     pub(crate) read_at: Instant,
 }
 
@@ -80,8 +82,8 @@ pub(crate) enum GossipValidation {
     Reject,
 }
 
-/// The channel for the answer to [`NetworkEvent::BlocksWanted`]. When it is dropped, the peer gets
-/// no answer and asks another one.
+/// The channel for the answer to [`NetworkEvent::BlocksWanted`]. If the channel is dropped, the
+/// peer gets no answer and asks another node.
 #[derive(Debug)]
 pub struct BlocksReply {
     pub(crate) peer: PublicKey,
@@ -101,8 +103,9 @@ impl BlocksReply {
         });
     }
 
-    /// Sends the items that were asked for, as far as this node has them: a block that is not final, the receipts of blocks, or a
-    /// part of the state. The answer ends before an item that is too large for it.
+    /// Sends those of the requested items that this node has: a block that is not final, the
+    /// receipts of blocks, or a part of the state. The answer stops before the first item that is
+    /// too large to send.
     pub fn send_items(self, items: impl IntoIterator<Item = Bytes>) {
         let fits = |item: &Bytes| item.len() <= MAX_SYNC_ITEM_BYTES;
         let _ = self.commands.try_send(Command::Blocks {
@@ -116,7 +119,7 @@ impl BlocksReply {
 /// Events from peers.
 #[derive(Debug)]
 pub enum NetworkEvent {
-    /// A consensus message by gossip. It is relayed to further peers only once it is accepted.
+    /// A gossiped consensus message. It is relayed to further peers only once it is accepted.
     Consensus {
         /// The peer that relayed the message; its author is named inside.
         from: PublicKey,
@@ -125,7 +128,7 @@ pub enum NetworkEvent {
         /// For [`Network::accept`], [`Network::ignore`] or [`Network::reject`].
         token: MessageToken,
     },
-    /// A planned epoch record by gossip. It is relayed to further peers only once it is accepted.
+    /// A gossiped planned epoch record. It is relayed to further peers only once it is accepted.
     Record {
         /// The peer that relayed it.
         from: PublicKey,
@@ -143,7 +146,7 @@ pub enum NetworkEvent {
         /// Set when they came by gossip; `None` when the peer sent them directly.
         token: Option<MessageToken>,
     },
-    /// A peer's status, at connect and then about every second.
+    /// A peer's status, which arrives when the peer connects and then about every second.
     StatusOf {
         /// The peer.
         peer: PublicKey,
@@ -179,7 +182,7 @@ pub enum NetworkEvent {
         /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
-    /// A peer copies the state.
+    /// A peer asks for a part of the state, for state sync.
     SnapshotWanted {
         /// The peer.
         from: PublicKey,
@@ -188,7 +191,7 @@ pub enum NetworkEvent {
         /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
-    /// A peer copies the transaction pool.
+    /// A peer asks for a page of the transaction pool.
     PoolWanted {
         /// The unchecked request.
         request: Bytes,
@@ -204,27 +207,28 @@ pub enum NetworkEvent {
 /// Public information about a peer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerInfo {
-    /// Its key.
+    /// The peer's key.
     pub key: PublicKey,
-    /// Addresses at which it can be dialled, best first.
+    /// Addresses at which the peer can be dialled, best first.
     pub addresses: Vec<String>,
-    /// Whether the status exchange is done and a sign of life came within 5 s.
+    /// Whether the status exchange is done and a pong or heartbeat came within the last 5 s.
     pub connected: bool,
-    /// Whether its subscription has arrived, so that consensus gossip reaches it. That may be a
-    /// moment after it is connected.
+    /// Whether the peer's subscription has arrived, so that consensus gossip reaches the peer. This
+    /// may become true a moment after `connected` does.
     pub subscribed: bool,
     /// Whether the peer is banned for its faults.
     pub banned: bool,
-    /// Round trip of the last ping.
+    /// Round-trip time of the last ping.
     pub rtt: Option<Duration>,
     /// Time of the last pong, or of a heartbeat that counts as one.
     pub last_pong: Option<Instant>,
-    /// Its last status.
+    /// The peer's last status.
     pub status: Option<PeerStatus>,
     /// Time at which that status arrived.
     pub status_at: Option<Instant>,
-    /// When the peer closed its last working connection, as a process does that exits, if it was redialled since without
-    /// success. `None` after a timeout, and where this node closed the connection.
+    /// When the peer closed its last working connection, as an exiting process does. Set only after
+    /// an attempt to redial the peer has failed. `None` if the connection timed out, or if this
+    /// node closed it.
     pub closed_at: Option<Instant>,
 }
 
@@ -265,14 +269,15 @@ pub(crate) enum Command {
     Restart,
 }
 
-/// The network. Cheap to clone; all clones are one.
+/// A handle to the network. It is cheap to clone, and all clones refer to the same network.
 #[derive(Clone, Debug)]
 pub struct Network {
     pub(crate) key: PublicKey,
     pub(crate) commands: mpsc::Sender<Command>,
-    /// Messages with transactions, so that votes do not wait behind them.
+    /// A separate queue for messages with transactions, so that votes do not wait behind them.
     pub(crate) transactions: mpsc::Sender<Command>,
-    /// Verdicts that send nothing. They do not wake the service, which takes them with its next event or tick.
+    /// A separate queue for verdicts on gossip messages that cause nothing to be sent. They do not
+    /// wake the service, which handles them with its next event or tick.
     pub(crate) verdicts: mpsc::Sender<Command>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses: watch::Receiver<Vec<String>>,
@@ -284,7 +289,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// The node's own key.
+    /// Returns the node's own key.
     pub fn key(&self) -> PublicKey {
         self.key
     }
@@ -298,11 +303,11 @@ impl Network {
         }
     }
 
-    /// Gossips a consensus message. Never waits. The same bytes are sent once in 5 s only: a resend
-    /// must differ.
+    /// Gossips a consensus message. Never waits. Identical bytes are sent only once in 5 s, so a
+    /// message that is resent must differ from the original.
     ///
     /// # Errors
-    /// When it is too long, or the network's queue is full or the network has ended.
+    /// When the message is too long, the network's queue is full, or the network has ended.
     pub fn publish_consensus(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
         if bytes.len() > self.max_consensus_bytes {
             return Err(PublishError::TooLarge {
@@ -310,50 +315,56 @@ impl Network {
                 max: self.max_consensus_bytes,
             });
         }
+
         self.offer(Command::PublishConsensus(bytes), "consensus_out")
     }
 
-    /// Gossips a vote or a proposal: like [`Network::publish_consensus`], but a short one is not relayed while this node
-    /// reaches every validator.
+    /// Gossips a vote or a proposal. Unlike with [`Network::publish_consensus`], peers do not relay
+    /// a short message while this node reaches every validator itself.
     ///
     /// # Errors
     /// As [`Network::publish_consensus`].
     pub fn publish_directly(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
-        match self.is_short(&bytes) {
-            true => self.offer(Command::PublishDirectly(bytes), "consensus_out"),
-            false => self.publish_consensus(bytes),
+        if self.is_short_enough_for_direct_topic(&bytes) {
+            self.offer(Command::PublishDirectly(bytes), "consensus_out")
+        } else {
+            self.publish_consensus(bytes)
         }
     }
 
-    /// Gossips a heartbeat of consensus: like [`Network::publish_directly`], but it is not announced afterwards while every
-    /// connection to a validator works.
+    /// Gossips a consensus heartbeat like [`Network::publish_directly`]. In addition, while every
+    /// connection to a validator works, gossip does not offer the message again to peers that may
+    /// have missed it.
     ///
     /// # Errors
     /// As [`Network::publish_consensus`].
     pub fn publish_heartbeat(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
-        match self.is_short(&bytes) {
-            true => self.offer(Command::PublishHeartbeat(bytes), "consensus_out"),
-            false => self.publish_consensus(bytes),
+        if self.is_short_enough_for_direct_topic(&bytes) {
+            self.offer(Command::PublishHeartbeat(bytes), "consensus_out")
+        } else {
+            self.publish_consensus(bytes)
         }
     }
 
-    /// Returns whether a received message came on the direct topic, and is short enough to be kept for a later relay.
+    /// Returns whether a received message came on the direct topic, and is short enough to be kept
+    /// for a later relay.
     pub fn is_short_and_direct(&self, token: &MessageToken, bytes: &[u8]) -> bool {
-        token.is_direct && self.is_short(bytes)
+        token.is_direct && self.is_short_enough_for_direct_topic(bytes)
     }
 
-    fn is_short(&self, bytes: &[u8]) -> bool {
-        // A relay costs nothing for a peer that is offline.
+    /// Returns whether relaying the message to every peer would fit in [`MAX_DIRECT_RELAY_BYTES`].
+    fn is_short_enough_for_direct_topic(&self, bytes: &[u8]) -> bool {
+        // Count only connected peers, because a relay sends nothing to a peer that is offline.
         let peers = self.peers.borrow();
-        let connected = peers.iter().filter(|peer| peer.connected).count();
-        bytes.len() <= MAX_DIRECT_RELAY_BYTES / connected.max(1)
+        let connected_count = peers.iter().filter(|peer| peer.connected).count();
+        bytes.len() <= MAX_DIRECT_RELAY_BYTES / connected_count.max(1)
     }
 
-    /// Gossips a planned epoch record. Never waits. The same bytes are sent once in 5 s only: a
-    /// resend must differ.
+    /// Gossips a planned epoch record. Never waits. Identical bytes are sent only once in 5 s, so a
+    /// message that is resent must differ from the original.
     ///
     /// # Errors
-    /// When it is too long, or the network's queue is full or the network has ended.
+    /// When the message is too long, the network's queue is full, or the network has ended.
     pub fn publish_record(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
         if bytes.len() > MAX_RECORD_MESSAGE_BYTES {
             return Err(PublishError::TooLarge {
@@ -361,13 +372,14 @@ impl Network {
                 max: MAX_RECORD_MESSAGE_BYTES,
             });
         }
+
         self.offer(Command::PublishRecord(bytes), "record_out")
     }
 
-    /// Asks every connected peer for its status now rather than with the next turn; the answers come
-    /// as [`NetworkEvent::StatusOf`]. Never waits.
+    /// Asks every connected peer for its status ahead of the next regular exchange. The answers
+    /// arrive as [`NetworkEvent::StatusOf`]. Never waits.
     pub fn ask_statuses(&self) {
-        // When the queue is full, the next regular exchange brings them.
+        // If the queue is full, the statuses arrive with the next regular exchange.
         let _ = self.offer(Command::AskStatuses, "statuses");
     }
 
@@ -401,7 +413,7 @@ impl Network {
     ) -> Result<(), PublishError> {
         let batches = split_transactions(
             transactions,
-            MAX_TRANSACTIONS_MESSAGE_BYTES - CBOR_ROOM_BYTES,
+            MAX_TRANSACTIONS_MESSAGE_BYTES - CBOR_OVERHEAD_BYTES,
             MAX_TRANSACTIONS_PER_MESSAGE,
         );
         for batch in batches {
@@ -413,29 +425,34 @@ impl Network {
 
     /// Accepts a message: it is relayed to further peers, unless its author reached all of them.
     pub fn accept(&self, token: MessageToken) {
-        let queue = self.queue_to_accept(&token);
-        let _ = self.put(
+        let queue = self.queue_for_accepting(&token);
+        let _ = self.try_enqueue(
             queue,
             Command::Judge(token, GossipValidation::Accept),
             "verdict",
         );
     }
 
-    /// Accepts a heartbeat of consensus. It counts as a sign of life of the peer that brought it, in place of a ping.
+    /// Accepts a consensus heartbeat. The heartbeat shows that the peer which delivered it is
+    /// alive, and so saves a ping.
     pub fn accept_heartbeat(&self, token: MessageToken) {
-        let queue = self.queue_to_accept(&token);
-        let _ = self.put(queue, Command::AcceptHeartbeat(token), "verdict");
+        let queue = self.queue_for_accepting(&token);
+        let _ = self.try_enqueue(queue, Command::AcceptHeartbeat(token), "verdict");
     }
 
-    fn queue_to_accept(&self, token: &MessageToken) -> &mpsc::Sender<Command> {
-        match token.is_direct {
-            true => &self.verdicts,
-            false => &self.commands,
+    /// Returns the queue for the verdict that accepts a message. A message on a direct topic is not
+    /// relayed, so its verdict need not wake the service.
+    fn queue_for_accepting(&self, token: &MessageToken) -> &mpsc::Sender<Command> {
+        if token.is_direct {
+            &self.verdicts
+        } else {
+            &self.commands
         }
     }
 
-    /// Accepts a message of consensus that its author may have sent to this node only, whatever it claims: it is relayed
-    /// in any case.
+    /// Accepts a consensus message, and relays it even if it came on the direct topic. Use this
+    /// when the author may have sent the message to this node only, although the topic claims that
+    /// every validator got it.
     pub fn accept_and_relay(&self, token: MessageToken, bytes: &[u8]) {
         let is_direct = token.is_direct;
         self.accept(token);
@@ -445,32 +462,34 @@ impl Network {
     }
 
     /// Ignores a message that is valid but not useful (too old, of an unknown epoch): it is not
-    /// relayed, and no peer is charged.
+    /// relayed, and no peer is penalised.
     pub fn ignore(&self, token: MessageToken) {
         let verdict = Command::Judge(token, GossipValidation::Ignore);
-        let _ = self.put(&self.verdicts, verdict, "verdict");
+        let _ = self.try_enqueue(&self.verdicts, verdict, "verdict");
     }
 
-    /// Rejects an invalid message: it is not relayed, and the peer that relayed it is charged.
+    /// Rejects an invalid message: it is not relayed, and the peer that relayed it is penalised.
     pub fn reject(&self, token: MessageToken) {
         let _ = self.offer(Command::Judge(token, GossipValidation::Reject), "verdict");
     }
 
-    /// Asks a peer for up to `count` blocks from `from` on. They are in the order of the answer, no
-    /// more than asked for, and otherwise unchecked.
+    /// Asks a peer for up to `count` blocks, starting at height `from`. Returns the blocks in the
+    /// order in which the peer sent them. Only their number is checked.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_blocks(
         &self,
         peer: PublicKey,
         from: Height,
         count: u32,
     ) -> Result<Vec<SyncBlock>, RequestError> {
-        self.blocks_of(peer, SyncRequest::blocks(from, count)).await
+        self.fetch_blocks(peer, SyncRequest::blocks(from, count))
+            .await
     }
 
-    /// As [`Self::request_blocks`], for backfill: the peer may pass on certificates that it has not verified.
+    /// Requests blocks for backfill. Unlike with [`Self::request_blocks`], the peer may pass on
+    /// certificates that it has not verified.
     ///
     /// # Errors
     /// As [`Self::request_blocks`].
@@ -484,17 +503,18 @@ impl Network {
             unverified: true,
             ..SyncRequest::blocks(from, count)
         };
-        self.blocks_of(peer, request).await
+        self.fetch_blocks(peer, request).await
     }
 
-    async fn blocks_of(
+    async fn fetch_blocks(
         &self,
         peer: PublicKey,
         request: SyncRequest,
     ) -> Result<Vec<SyncBlock>, RequestError> {
         let count = request.count.min(MAX_SYNC_BLOCKS as u32);
         let request = SyncRequest { count, ..request };
-        let (response, _) = self.request_sync(peer, request, SYNC_SPEED).await?;
+        let (response, _) = self.request_sync(peer, request, MIN_SYNC_SPEED).await?;
+
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
             self.report(peer, Fault::Garbage);
             RequestError::from(error)
@@ -509,11 +529,11 @@ impl Network {
         Ok(blocks)
     }
 
-    /// Asks a peer for a block that is not final; `None` when it has none of that hash. The bytes are
-    /// unchecked.
+    /// Asks a peer for a block that is not final. Returns `None` if the peer has no block with that
+    /// hash. The bytes are unchecked.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_locked(
         &self,
         peer: PublicKey,
@@ -521,18 +541,19 @@ impl Network {
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::locked(block);
 
-        // The task that needs the block has a deadline of its own, and one slow holder must not use
-        // it up.
+        // Use a fixed timeout: the task that needs the block has a deadline of its own, and one
+        // slow peer must not use up all of that time.
         let speed = MinSpeed::deadline(LOCKED_TIMEOUT);
-        let found = self.request_items(peer, request, speed).await;
-        Ok(found?.pop())
+        let mut items = self.request_items(peer, request, speed).await?;
+        Ok(items.pop())
     }
 
-    /// Asks a peer for the receipts of up to `count` final blocks from `from` on, as the block log stores them. The answer may end
-    /// early, and is empty when the peer lacks those of the first block. The bytes are unchecked.
+    /// Asks a peer for the receipts of up to `count` final blocks, starting at height `from`, in
+    /// the format of the block log. The answer may end early, and is empty if the peer lacks the
+    /// receipts of the first block. The bytes are unchecked.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_receipts(
         &self,
         peer: PublicKey,
@@ -540,36 +561,37 @@ impl Network {
         count: u32,
     ) -> Result<Vec<Bytes>, RequestError> {
         let request = SyncRequest::receipts(from, count.min(MAX_SYNC_BLOCKS as u32));
-        self.request_items(peer, request, SYNC_SPEED).await
+        self.request_items(peer, request, MIN_SYNC_SPEED).await
     }
 
-    /// Asks a peer for a part of its state; `None` when it does not serve that. Request and answer are those of `node/chain`,
-    /// and the answer is unchecked.
+    /// Asks a peer for a part of its state. Returns `None` if the peer does not serve that part.
+    /// `node/chain` defines the format of the request and of the answer, which is unchecked.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_snapshot(
         &self,
         peer: PublicKey,
         request: Bytes,
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::snapshot(&request);
-        Ok(self.request_items(peer, request, SYNC_SPEED).await?.pop())
+        let mut items = self.request_items(peer, request, MIN_SYNC_SPEED).await?;
+        Ok(items.pop())
     }
 
-    /// Asks a peer for a page of its transaction pool; `None` when its release serves none. The answer is unchecked.
+    /// Asks a peer for a page of its transaction pool. Returns `None` if the peer runs a release
+    /// that does not serve its pool. The answer is unchecked.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_pool(
         &self,
         peer: PublicKey,
         request: &[u8],
     ) -> Result<Option<Bytes>, RequestError> {
-        Ok(self
-            .request_items(peer, SyncRequest::pool(request), SYNC_SPEED)
-            .await?
-            .pop())
+        let request = SyncRequest::pool(request);
+        let mut items = self.request_items(peer, request, MIN_SYNC_SPEED).await?;
+        Ok(items.pop())
     }
 
     async fn request_items(
@@ -578,17 +600,17 @@ impl Network {
         request: SyncRequest,
         speed: MinSpeed,
     ) -> Result<Vec<Bytes>, RequestError> {
-        let most = request.items() as usize;
+        let max_items = request.items() as usize;
         let (response, transferred_bytes) = self.request_sync(peer, request, speed).await?;
         response
-            .into_items(most, transferred_bytes)
+            .into_items(max_items, transferred_bytes)
             .map_err(|error| {
                 self.report(peer, Fault::Oversized);
                 RequestError::from(error)
             })
     }
 
-    /// Returns the answer to a request, and the number of bytes in which it arrived.
+    /// Sends a sync request, and returns the answer with its size on the wire in bytes.
     async fn request_sync(
         &self,
         peer: PublicKey,
@@ -609,9 +631,13 @@ impl Network {
             transfer,
             reply,
         };
-        let sent = self.commands.send(command).await;
-        sent.map_err(|_| RequestError::Ended)?;
+        self.commands
+            .send(command)
+            .await
+            .map_err(|_| RequestError::Ended)?;
 
+        // Penalise the peer only if nothing arrived at all. A slow answer may be the fault of this
+        // node's own network link.
         let response = match speed.download(&peer, &received, answer).await {
             Ok(response) => response,
             Err(too_slow) if received.total() > 0 => return Err(RequestError::TooSlow(too_slow)),
@@ -627,43 +653,44 @@ impl Network {
     /// Exchanges the status with a peer now.
     ///
     /// # Errors
-    /// When there is no valid answer; a fault of the peer has been charged to it.
+    /// When there is no valid answer. If the peer is at fault, it has already been penalised.
     pub async fn request_status(&self, peer: PublicKey) -> Result<PeerStatus, RequestError> {
         let (reply, answer) = oneshot::channel();
-        let sent = self
-            .commands
+        self.commands
             .send(Command::RequestStatus { peer, reply })
-            .await;
-        sent.map_err(|_| RequestError::Ended)?;
+            .await
+            .map_err(|_| RequestError::Ended)?;
+
         answer.await.map_err(|_| RequestError::Ended)?
     }
 
-    /// Replaces the allow list: members and registered nodes with their addresses. Others are cut at
-    /// once. The node's own key may be in it. An empty list of addresses leaves what the peer book
-    /// and the peers themselves know.
+    /// Replaces the allow list, which holds the members and registered nodes with their addresses.
+    /// All other peers are disconnected at once. The list may contain the node's own key. A peer
+    /// with an empty list of addresses keeps those learned from the peer book and from peers.
     pub async fn set_allowed(&self, peers: BTreeMap<PublicKey, Vec<String>>) {
-        // An error means that the network has ended; its task handle reports that.
+        // Sending fails only if the network has ended, which the handle of its task reports.
         let _ = self.commands.send(Command::SetAllowed(peers)).await;
     }
 
-    /// Replaces the admitted peers that may be gone for good. They are no longer dialled after a few failed attempts in a row, and
-    /// can still connect.
+    /// Replaces the set of admitted peers that may be gone for good. This node stops dialling such
+    /// a peer after a few failed attempts in a row, but still accepts its connections.
     pub async fn set_optional(&self, peers: BTreeSet<PublicKey>) {
-        // An error means that the network has ended; its task handle reports that.
+        // Sending fails only if the network has ended, which the handle of its task reports.
         let _ = self.commands.send(Command::SetOptional(peers)).await;
     }
 
-    /// Replaces the admitted peers that have a seat or are about to get one. Messages are relayed only while one of them is
-    /// missing, and they are dialled first. Until the first call, every admitted peer counts as one.
+    /// Replaces the set of admitted peers that are validators or about to become validators. These
+    /// peers are dialled first, and messages are relayed only while one of them is unreachable.
+    /// Until the first call, every admitted peer counts as a validator.
     pub async fn set_validators(&self, peers: BTreeSet<PublicKey>) {
-        // An error means that the network has ended; its task handle reports that.
+        // Sending fails only if the network has ended, which the handle of its task reports.
         let _ = self.commands.send(Command::SetValidators(peers)).await;
     }
 
     /// Dials an address, with or without `/p2p/…`. The peer that answers must be on the allow list.
     ///
     /// # Errors
-    /// When the text is no address.
+    /// When `address` is not a multiaddress.
     pub async fn dial(&self, address: &str) -> Result<(), NetworkError> {
         let parsed = address.parse().map_err(|_| NetworkError::Address {
             address: address.to_owned(),
@@ -672,7 +699,7 @@ impl Network {
         Ok(())
     }
 
-    /// Charges a peer for a fault that was found elsewhere.
+    /// Penalises a peer for a fault that the caller has detected.
     pub fn report(&self, peer: PublicKey, fault: Fault) {
         let _ = self.offer(Command::Report(peer, fault), "report");
     }
@@ -682,12 +709,14 @@ impl Network {
         let _ = self.offer(Command::Announce(peer), "repair");
     }
 
-    /// Closes all connections to a peer and dials it again, at the addresses that its names have now. Never waits.
+    /// Closes all connections to a peer and dials it again, resolving its host names afresh. Never
+    /// waits.
     pub fn reconnect(&self, peer: PublicKey) {
         let _ = self.offer(Command::Reconnect(peer), "repair");
     }
 
-    /// Closes all connections, listens again and dials all peers, with a fresh gossip state. Never waits.
+    /// Closes all connections, listens again and dials all peers, with a fresh gossip state. Never
+    /// waits.
     pub fn restart(&self) {
         let _ = self.offer(Command::Restart, "repair");
     }
@@ -702,20 +731,22 @@ impl Network {
         self.peers.clone()
     }
 
-    /// Keys of connected peers.
+    /// Returns the keys of the connected peers.
     pub fn connected(&self) -> Vec<PublicKey> {
-        let peers = self.peers();
-        let connected = peers.iter().filter(|peer| peer.connected);
-        connected.map(|peer| peer.key).collect()
+        self.peers()
+            .iter()
+            .filter(|peer| peer.connected)
+            .map(|peer| peer.key)
+            .collect()
     }
 
-    /// Addresses that the node listens on and advertises, with `/p2p/…`.
+    /// Returns the addresses that the node listens on and advertises, with their `/p2p/…` suffix.
     pub fn local_addresses(&self) -> Vec<String> {
         self.addresses.borrow().clone()
     }
 
-    /// Consensus messages that were dropped since the start because the node did not take them in
-    /// time.
+    /// Returns how many consensus messages were dropped since the start because the node did not
+    /// read them from the event queue in time.
     pub fn consensus_dropped(&self) -> u64 {
         self.metrics.dropped_so_far("consensus")
     }
@@ -726,14 +757,16 @@ impl Network {
     }
 
     fn offer(&self, command: Command, kind: &'static str) -> Result<(), PublishError> {
-        self.put(&self.commands, command, kind)
+        self.try_enqueue(&self.commands, command, kind)
     }
 
     fn offer_transactions(&self, command: Command) -> Result<(), PublishError> {
-        self.put(&self.transactions, command, "transactions_out")
+        self.try_enqueue(&self.transactions, command, "transactions_out")
     }
 
-    fn put(
+    /// Queues a command without waiting. If the queue is full, drops the command and counts it
+    /// under the metric label `kind`.
+    fn try_enqueue(
         &self,
         queue: &mpsc::Sender<Command>,
         command: Command,

@@ -1,7 +1,9 @@
-//! Places for inbound connections whose handshake is not over.
+//! Limits on inbound connections that have not finished their handshake.
 //!
-//! A handshake that never ends keeps a place for 5 s, and there are [`MAX_PENDING_INCOMING`] places. One address gets a
-//! few of them, and strangers together not all: the others are for addresses from which an admitted peer was connected.
+//! There are [`MAX_PENDING_INCOMING`] slots for such connections, and a handshake that stalls holds
+//! its slot for 5 s. One IP address may take only a few slots, and all unknown addresses (the
+//! *strangers*) together may not take all of them. The remaining slots are reserved for addresses
+//! from which an admitted peer has been connected.
 
 use std::{
     collections::BTreeMap,
@@ -26,46 +28,55 @@ use crate::limits::{
 
 const _: () = assert!(MAX_PENDING_STRANGERS < MAX_PENDING_INCOMING as usize);
 
-/// There is no place for a handshake.
+/// No slot is free for a handshake from this address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many pending handshakes from {0}")]
 struct TooManyHandshakes(IpAddr);
 
-/// A behaviour that refuses inbound connections and does nothing else.
+/// A behaviour whose only job is to refuse inbound connections for which no handshake slot is free.
 #[derive(Default)]
 pub(crate) struct Handshakes {
-    pending: BTreeMap<ConnectionId, IpAddr>,
-    /// Addresses from which an admitted peer was connected, each with its last connection; ids only grow.
-    known: BTreeMap<IpAddr, ConnectionId>,
+    pending_handshakes: BTreeMap<ConnectionId, IpAddr>,
+    /// The addresses from which an admitted peer has been connected, each with its last connection.
+    /// Connection ids only grow, so the lowest id marks the least recently used address.
+    known_addresses: BTreeMap<IpAddr, ConnectionId>,
 }
 
 impl Handshakes {
     /// Takes over the known addresses of a swarm that is being replaced.
     pub(crate) fn inherit(&mut self, old: &mut Self) {
-        self.known = std::mem::take(&mut old.known);
+        self.known_addresses = std::mem::take(&mut old.known_addresses);
     }
 
-    /// Notes the address of an admitted peer; the one that connected longest ago makes room.
+    /// Records the address of an admitted peer. If there are too many addresses, evicts the one
+    /// whose last connection is the oldest.
     fn remember(&mut self, address: &Multiaddr, connection: ConnectionId) {
-        self.known.extend(ip_of(address).map(|ip| (ip, connection)));
-        if self.known.len() > MAX_ALLOWED_PEERS {
-            let oldest = self.known.values().min().copied();
-            self.known.retain(|_, last| Some(*last) != oldest);
+        if let Some(ip) = ip_of(address) {
+            self.known_addresses.insert(ip, connection);
+        }
+
+        if self.known_addresses.len() > MAX_ALLOWED_PEERS {
+            let oldest_connection = self.known_addresses.values().min().copied();
+            self.known_addresses
+                .retain(|_, last_connection| Some(*last_connection) != oldest_connection);
         }
     }
 
-    fn check(&self, from: IpAddr) -> Result<(), TooManyHandshakes> {
-        let same = self.pending.values().filter(|other| **other == from);
-        let strangers = self
-            .pending
-            .values()
-            .filter(|ip| !self.known.contains_key(ip));
-        let is_full = same.count() >= MAX_PENDING_PER_ADDRESS
-            || !self.known.contains_key(&from) && strangers.count() >= MAX_PENDING_STRANGERS;
-        match is_full {
-            true => Err(TooManyHandshakes(from)),
-            false => Ok(()),
+    /// Checks that a slot is free for another handshake from the address `from`.
+    fn check_free_slot(&self, from: IpAddr) -> Result<(), TooManyHandshakes> {
+        let pending_ips = || self.pending_handshakes.values();
+        let is_stranger = |ip: &IpAddr| !self.known_addresses.contains_key(ip);
+
+        if pending_ips().filter(|ip| **ip == from).count() >= MAX_PENDING_PER_ADDRESS {
+            return Err(TooManyHandshakes(from));
         }
+
+        let exceeds_stranger_limit = is_stranger(&from)
+            && pending_ips().filter(|ip| is_stranger(ip)).count() >= MAX_PENDING_STRANGERS;
+        if exceeds_stranger_limit {
+            return Err(TooManyHandshakes(from));
+        }
+        Ok(())
     }
 }
 
@@ -88,8 +99,8 @@ impl NetworkBehaviour for Handshakes {
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
         if let Some(from) = ip_of(remote) {
-            self.check(from).map_err(ConnectionDenied::new)?;
-            self.pending.insert(id, from);
+            self.check_free_slot(from).map_err(ConnectionDenied::new)?;
+            self.pending_handshakes.insert(id, from);
         }
         Ok(())
     }
@@ -101,7 +112,7 @@ impl NetworkBehaviour for Handshakes {
         _local: &Multiaddr,
         _remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.pending.remove(&id);
+        self.pending_handshakes.remove(&id);
         Ok(dummy::ConnectionHandler)
     }
 
@@ -126,7 +137,7 @@ impl NetworkBehaviour for Handshakes {
                 self.remember(address, established.connection_id);
             }
             FromSwarm::ListenFailure(failure) => {
-                self.pending.remove(&failure.connection_id);
+                self.pending_handshakes.remove(&failure.connection_id);
             }
             _ => {}
         }
@@ -158,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_leave_places_for_known_addresses() {
+    fn handshake_slots_are_reserved_for_known_addresses() {
         let mut places = Handshakes::default();
         // Years of pods with new addresses, and then a restart of the network.
         let mut old = Handshakes::default();
@@ -168,7 +179,7 @@ mod tests {
         }
         old.remember(&address(1), ConnectionId::new_unchecked(MAX_ALLOWED_PEERS));
         places.inherit(&mut old);
-        assert_eq!(places.known.len(), MAX_ALLOWED_PEERS);
+        assert_eq!(places.known_addresses.len(), MAX_ALLOWED_PEERS);
         let mut id = 0;
         let mut open = |places: &mut Handshakes, from: u8| {
             id += 1;
@@ -185,7 +196,7 @@ mod tests {
         while open(&mut places, others).is_ok() {
             others += 1;
         }
-        assert_eq!(places.pending.len(), MAX_PENDING_STRANGERS);
+        assert_eq!(places.pending_handshakes.len(), MAX_PENDING_STRANGERS);
         for _ in 0..MAX_PENDING_PER_ADDRESS {
             open(&mut places, 1).unwrap();
         }

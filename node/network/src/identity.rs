@@ -5,31 +5,31 @@ use libp2p::{Multiaddr, PeerId, identity, multiaddr::Protocol};
 
 /// The bytes before the key in a peer id: an identity multihash (code 0, length 36) over the
 /// protobuf form of an Ed25519 public key (libp2p specs, "Peer Ids and Keys").
-const PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
+const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 
-/// The peer id of a key.
+/// Returns the peer id of a key.
 pub(crate) fn peer_id(key: &PublicKey) -> PeerId {
     let mut bytes = [0; 38];
-    bytes[..6].copy_from_slice(&PREFIX);
+    bytes[..6].copy_from_slice(&PEER_ID_PREFIX);
     bytes[6..].copy_from_slice(&key.0);
     PeerId::from_bytes(&bytes).expect("an identity multihash of 36 bytes is a peer id")
 }
 
-/// The key in a peer id, when it is an Ed25519 one.
+/// Returns the key in a peer id, or `None` if the id holds no Ed25519 key.
 pub(crate) fn public_key(peer: &PeerId) -> Option<PublicKey> {
     let bytes = peer.to_bytes();
-    let key = bytes.strip_prefix(&PREFIX)?;
+    let key = bytes.strip_prefix(&PEER_ID_PREFIX)?;
     key.try_into().ok().map(PublicKey)
 }
 
-/// The libp2p form of a key pair.
+/// Converts a key pair to libp2p's type.
 pub(crate) fn keypair(key: &KeyPair) -> identity::Keypair {
     identity::Keypair::ed25519_from_bytes(*key.seed())
         .expect("every 32 bytes are the seed of an Ed25519 key")
 }
 
-/// Reads a peer's address and takes off `/p2p/…`. `None` when the text is no address, is too long,
-/// or names another peer.
+/// Parses a peer's address and strips its `/p2p/…` suffix. Returns `None` if the text is not an
+/// address, is too long, or names another peer.
 pub(crate) fn address_of(key: &PublicKey, text: &str) -> Option<Multiaddr> {
     strip_peer(key, text.parse().ok()?)
 }
@@ -39,13 +39,15 @@ pub fn is_address_of(key: &PublicKey, text: &str) -> bool {
     address_of(key, text).is_some()
 }
 
-/// Takes `/p2p/…` off an address. `None` when it names another peer, is empty or too long.
+/// Strips the `/p2p/…` suffix from an address. Returns `None` if the address names another peer, is
+/// empty, or is too long.
 pub(crate) fn strip_peer(key: &PublicKey, mut address: Multiaddr) -> Option<Multiaddr> {
     if address.len() > super::limits::MAX_ADDRESS_BYTES {
         return None;
     }
-    if let Some(Protocol::P2p(named)) = address.iter().last() {
-        if named != peer_id(key) {
+
+    if let Some(Protocol::P2p(named_peer)) = address.iter().last() {
+        if named_peer != peer_id(key) {
             return None;
         }
         address.pop();
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_lose_their_own_peer_id_and_no_other() {
+    fn a_matching_peer_id_is_stripped_and_another_is_refused() {
         let key = KeyPair::from_seed(&[9; 32]).public();
         let other = KeyPair::from_seed(&[8; 32]).public();
         let plain = "/dns4/node1/tcp/50051";

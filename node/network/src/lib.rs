@@ -6,22 +6,25 @@
 //!                                    |  peers: allow list, addresses, dialling, life, scores
 //! ```
 //!
-//! - Only peers on the allow list stay connected; others are cut at once. A peer is *connected* when
-//!   the status exchange is done and a sign of life came within 5 s: a pong, or a heartbeat of consensus, which saves the ping.
-//! - Gossip has three topics per chain, `axolotl/<chain id>/<genesis>/consensus`, `…/tx` and `…/record`. Messages are
-//!   unsigned (votes and blocks carry their own signatures) and go straight to every peer; they are
-//!   passed on to others only after [`Network::accept`]. Votes, short proposals and transactions go to
-//!   `…/consensus/direct` and `…/tx/direct` while every peer is connected: gossip does not relay these.
-//! - `/axolotl/status/1` and `/axolotl/sync/1` are request and response; `/axolotl/tx/1` brings transactions to
-//!   one peer. [`codec`] has the formats.
-//! - Everything that a peer can make grow is bounded by a constant of [`limits`]. What a peer sends is
-//!   checked for length, then for rate, then decoded. A fault costs points, and at 100 the connection.
-//! - Where votes do not arrive, [`vote_paths`] decides on repairs, from a repeated announcement to a restart of the
-//!   swarm.
+//! - Only peers on the allow list stay connected; others are disconnected at once. A peer is
+//!   *connected* when the status exchange is done and a sign of life came within the last 5 s: a
+//!   pong, or a consensus heartbeat, which makes a ping unnecessary.
+//! - Gossip has three topics per chain: `axolotl/<chain id>/<genesis>/consensus`, `…/tx` and
+//!   `…/record`. Messages are unsigned (votes and blocks carry their own signatures) and go
+//!   straight to every peer. A receiver relays them only after [`Network::accept`]. While every
+//!   validator is connected, votes, short proposals and transactions go to `…/consensus/direct` and
+//!   `…/tx/direct`, which gossip does not relay.
+//! - `/axolotl/status/1` and `/axolotl/sync/1` are request-response protocols, and `/axolotl/tx/1`
+//!   sends transactions to one peer. [`codec`] has the formats.
+//! - Everything that a peer can make grow is bounded by a constant in [`limits`]. A peer's message
+//!   is checked for length, then for rate, and then decoded. Each fault adds penalty points, and a
+//!   peer is banned at 100.
+//! - When votes do not arrive, [`vote_paths`] decides on repairs, which range from announcing the
+//!   gossip subscriptions again to restarting the swarm.
 //! - The task never waits for the node: events are dropped and counted when their queue is full.
 //!
-//! Deviation from usual gossipsub: with few, known peers all of which are connected, the flood of own
-//! messages does the work; the mesh is only there for partly connected networks.
+//! Deviation from usual gossipsub: the peers are few, known and all connected, so each node
+//! delivers its own messages by flooding. The mesh matters only in partly connected networks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -75,7 +78,7 @@ pub use identity::is_address_of;
 pub use metrics::declare_metrics;
 pub use score::Fault;
 
-/// Timeout of the start of listening.
+/// How long the swarm may take to report its first listen address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The network, its events, and its task.
@@ -88,7 +91,7 @@ impl Network {
     /// The task ends after [`Network::shutdown`]; if it ends otherwise, the node must end too.
     ///
     /// # Errors
-    /// When an address is wrong or cannot be listened on.
+    /// If an address is invalid or cannot be listened on.
     pub fn start(
         config: NetworkConfig,
         status: StatusSource,
@@ -112,10 +115,12 @@ impl Network {
                 })
             })
             .collect::<Result<Vec<Multiaddr>, _>>()?;
+
         let topics = behaviour::Topics::new(&config.chain);
         let make_swarm = {
-            let (config, topics) = (config.clone(), topics.clone());
-            let hide = !advertised.is_empty();
+            let config = config.clone();
+            let topics = topics.clone();
+            let hide_listen_addresses = !advertised.is_empty();
             move |metrics: &mut Registry| {
                 behaviour::swarm(
                     identity::keypair(&config.key),
@@ -123,7 +128,7 @@ impl Network {
                     &topics,
                     config.max_block_bytes,
                     &config.agent,
-                    hide,
+                    hide_listen_addresses,
                     metrics,
                 )
             }
@@ -132,6 +137,7 @@ impl Network {
         for address in &advertised {
             swarm.add_external_address(address.clone());
         }
+
         let listen_error = |why: ListenFault| NetworkError::Listen {
             address: config.listen,
             why,
@@ -156,38 +162,45 @@ impl Network {
                 }
             }
         };
-        let first = timeout(LISTEN_TIMEOUT, listening)
+        let first_bound_address = timeout(LISTEN_TIMEOUT, listening)
             .await
             .map_err(|_| listen_error(ListenFault::Late))??;
 
-        let mut listen = Multiaddr::from(config.listen.ip());
-        let bound = first.iter().find_map(|part| match part {
+        // The configured port may be 0. Keep the port that was bound, for restarts of the swarm.
+        let bound_port = first_bound_address.iter().find_map(|part| match part {
             Protocol::Tcp(port) => Some(port),
             _ => None,
         });
-        listen.push(Protocol::Tcp(bound.unwrap_or(config.listen.port())));
+        let mut listen_address = Multiaddr::from(config.listen.ip());
+        listen_address.push(Protocol::Tcp(bound_port.unwrap_or(config.listen.port())));
+
         let metrics = metrics::Metrics::new(registry);
         let library_metrics = libp2p::metrics::Metrics::new(registry);
+
         let (commands, command_receiver) = mpsc::channel(limits::COMMAND_QUEUE);
         let (transactions, transaction_receiver) = mpsc::channel(limits::TRANSACTION_QUEUE);
         let (verdicts, verdict_receiver) = mpsc::channel(limits::COMMAND_QUEUE);
         let (peers_sender, peers) = watch::channel(Arc::new(Vec::new()));
-        let known = advertised.iter().chain([&first]);
-        let known = known.map(|address| format!("{address}/p2p/{}", swarm.local_peer_id()));
-        let (addresses_sender, addresses) = watch::channel(known.collect());
+        let own_addresses = advertised
+            .iter()
+            .chain([&first_bound_address])
+            .map(|address| format!("{address}/p2p/{}", swarm.local_peer_id()));
+        let (addresses_sender, addresses) = watch::channel(own_addresses.collect());
         let (events, event_receiver) = events::event_channel(metrics.clone());
         let shutdown = CancellationToken::new();
+
         let book = config.book.as_deref().map(book::Book::read);
         let now = std::time::Instant::now();
         let service = service::Service::new(service::Parts {
             swarm,
-            // Its bytes are not counted: the library can register that counter once only.
+            // The traffic of a restarted swarm is not counted, because the library can register its
+            // byte counter only once.
             make_swarm: Box::new(move || make_swarm(&mut Registry::default())),
-            listen,
+            listen_address,
             topics,
             chain: config.chain,
             max_consensus_bytes: behaviour::max_consensus_bytes(config.max_block_bytes),
-            advertised,
+            advertised_addresses: advertised,
             commands: command_receiver,
             own_commands: commands.downgrade(),
             transactions: transaction_receiver,
@@ -201,14 +214,15 @@ impl Network {
             ),
             peers_sender,
             addresses_sender,
-            book: config.book,
+            book_path: config.book,
             status,
             metrics: metrics.clone(),
             library_metrics,
             shutdown: shutdown.clone(),
-            first_address: first,
+            first_bound_address,
         });
         let task = tokio::spawn(service.run());
+
         let network = Self {
             key,
             commands,

@@ -7,7 +7,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Label of a counter by kind.
+/// The label set of counters that are broken down by kind.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct Kind {
     kind: &'static str,
@@ -27,7 +27,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers the counters.
+    /// Creates the metrics and registers them.
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         metrics.declare(&mut Catalog::new(registry));

@@ -1,11 +1,12 @@
-//! libp2p's ping protocol, with pings that are sent on demand. The library's behaviour pings at a fixed interval, also a peer
-//! that was just heard.
+//! libp2p's ping protocol, with pings that are sent on demand. The library's own behaviour pings at
+//! a fixed interval, even if the peer has just shown a sign of life.
 //!
-//! A ping is 32 arbitrary bytes, which the peer sends back. A new connection pings at once. There is no timeout here: the
-//! service closes a connection that shows no sign of life.
+//! A ping is 32 arbitrary bytes, which the peer sends back. A new connection pings at once. There
+//! is no timeout here: the service closes a connection that shows no sign of life.
 //!
-//! This node's pings begin with [`MARK`] and a [`ProcessId`], so a peer can tell two connections of one process from two
-//! processes with one key. Release 0.5 sends random bytes only.
+//! This node's pings start with [`PROCESS_ID_PREFIX`] and a [`ProcessId`], so a peer can
+//! distinguish two connections of one process from two processes with the same key. Release 0.5
+//! sends only random bytes.
 
 use std::{
     collections::VecDeque,
@@ -31,41 +32,42 @@ use super::connection::ProcessId;
 
 type Payload = [u8; 32];
 
-const MARK: &[u8; 8] = b"axolotl/";
+/// Marks a ping whose next bytes are the sender's [`ProcessId`].
+const PROCESS_ID_PREFIX: &[u8; 8] = b"axolotl/";
 
 /// Events of [`Pings`].
 #[derive(Debug)]
 pub(crate) enum PingEvent {
     /// A ping of this node was answered, or has failed.
     Ended(Event),
-    /// The first ping on a connection has named its sender.
-    Named(PeerId, ConnectionId, ProcessId),
+    /// The first ping on a connection has identified the process that sent it.
+    ProcessIdentified(PeerId, ConnectionId, ProcessId),
 }
 
 /// Events from the handler to the behaviour.
 #[derive(Debug)]
 pub(crate) enum PingReport {
     Ended(Result<Duration, Failure>),
-    Named(ProcessId),
+    ProcessIdentified(ProcessId),
 }
 
-/// Pings on all connections.
+/// The behaviour that sends and answers pings on all connections.
 pub(crate) struct Pings {
-    own: ProcessId,
-    pending: VecDeque<ToSwarm<PingEvent, ()>>,
+    own_process: ProcessId,
+    pending_actions: VecDeque<ToSwarm<PingEvent, ()>>,
 }
 
 impl Pings {
-    pub(crate) fn new(own: ProcessId) -> Self {
+    pub(crate) fn new(own_process: ProcessId) -> Self {
         Self {
-            own,
-            pending: VecDeque::new(),
+            own_process,
+            pending_actions: VecDeque::new(),
         }
     }
 
     /// Sends a ping. An event follows, unless the connection ends or stays silent.
     pub(crate) fn send(&mut self, peer_id: PeerId, connection: ConnectionId) {
-        self.pending.push_back(ToSwarm::NotifyHandler {
+        self.pending_actions.push_back(ToSwarm::NotifyHandler {
             peer_id,
             handler: NotifyHandler::One(connection),
             event: (),
@@ -84,7 +86,7 @@ impl NetworkBehaviour for Pings {
         _: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<PingHandler, ConnectionDenied> {
-        Ok(PingHandler::new(self.own))
+        Ok(PingHandler::new(self.own_process))
     }
 
     fn handle_established_outbound_connection(
@@ -95,7 +97,7 @@ impl NetworkBehaviour for Pings {
         _: Endpoint,
         _: PortUse,
     ) -> Result<PingHandler, ConnectionDenied> {
-        Ok(PingHandler::new(self.own))
+        Ok(PingHandler::new(self.own_process))
     }
 
     fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
@@ -112,43 +114,48 @@ impl NetworkBehaviour for Pings {
                 connection,
                 result,
             }),
-            PingReport::Named(process) => PingEvent::Named(peer, connection, process),
+            PingReport::ProcessIdentified(process) => {
+                PingEvent::ProcessIdentified(peer, connection, process)
+            }
         };
-        self.pending.push_back(ToSwarm::GenerateEvent(event));
+        self.pending_actions
+            .push_back(ToSwarm::GenerateEvent(event));
     }
 
     fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<PingEvent, ()>> {
-        self.pending.pop_front().map_or(Poll::Pending, Poll::Ready)
+        self.pending_actions
+            .pop_front()
+            .map_or(Poll::Pending, Poll::Ready)
     }
 }
 
-/// The stream of this node's pings.
-enum Outbound {
+/// The state of the stream on which this node sends its pings.
+enum OutboundStream {
     Closed,
     Opening,
     Failed(Failure),
     Idle(Stream),
-    Waiting(BoxFuture<'static, io::Result<(Stream, Duration)>>),
+    AwaitingPong(BoxFuture<'static, io::Result<(Stream, Duration)>>),
 }
 
-/// Pings on one connection.
+/// Sends and answers the pings of one connection.
 pub(crate) struct PingHandler {
-    own: ProcessId,
-    is_due: bool,
+    own_process: ProcessId,
+    is_ping_due: bool,
     /// Whether a ping of the peer was answered.
-    has_answered: bool,
-    outbound: Outbound,
+    has_answered_ping: bool,
+    outbound: OutboundStream,
     /// Answers the next ping on the peer's newest stream.
     inbound: Option<BoxFuture<'static, io::Result<(Stream, Payload)>>>,
 }
 
 impl PingHandler {
-    fn new(own: ProcessId) -> Self {
+    fn new(own_process: ProcessId) -> Self {
         Self {
-            own,
-            is_due: true,
-            has_answered: false,
-            outbound: Outbound::Closed,
+            own_process,
+            is_ping_due: true,
+            has_answered_ping: false,
+            outbound: OutboundStream::Closed,
             inbound: None,
         }
     }
@@ -167,57 +174,69 @@ impl ConnectionHandler for PingHandler {
     }
 
     fn on_behaviour_event(&mut self, (): ()) {
-        self.is_due = true;
+        self.is_ping_due = true;
     }
 
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, (), Self::ToBehaviour>> {
-        while let Some(Poll::Ready(answered)) = self.inbound.as_mut().map(|it| it.poll_unpin(cx)) {
+        // Answer the peer's pings. The first one may identify the peer's process.
+        while let Some(Poll::Ready(answered)) =
+            self.inbound.as_mut().map(|next| next.poll_unpin(cx))
+        {
             self.inbound = None;
             let Ok((stream, payload)) = answered else {
                 break;
             };
             self.inbound = Some(answer(stream).boxed());
-            if !std::mem::replace(&mut self.has_answered, true)
-                && let Some(process) = payload.strip_prefix(MARK).and_then(<[u8]>::first_chunk)
+
+            let is_first_ping = !self.has_answered_ping;
+            self.has_answered_ping = true;
+            if is_first_ping
+                && let Some(process) = payload
+                    .strip_prefix(PROCESS_ID_PREFIX)
+                    .and_then(<[u8]>::first_chunk)
             {
-                let named = PingReport::Named(ProcessId(*process));
-                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(named));
+                let report = PingReport::ProcessIdentified(ProcessId(*process));
+                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(report));
             }
         }
+
+        // Advance this node's own ping until it ends or has to wait.
         let result = loop {
-            match std::mem::replace(&mut self.outbound, Outbound::Closed) {
-                Outbound::Closed if self.is_due => {
-                    self.outbound = Outbound::Opening;
+            match std::mem::replace(&mut self.outbound, OutboundStream::Closed) {
+                OutboundStream::Closed if self.is_ping_due => {
+                    self.outbound = OutboundStream::Opening;
                     let protocol = self.listen_protocol();
                     return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
                         protocol,
                     });
                 }
-                Outbound::Idle(stream) if self.is_due => {
-                    self.outbound = Outbound::Waiting(ping(stream, self.own).boxed());
+                OutboundStream::Idle(stream) if self.is_ping_due => {
+                    self.outbound =
+                        OutboundStream::AwaitingPong(ping(stream, self.own_process).boxed());
                 }
-                Outbound::Waiting(mut pong) => match pong.poll_unpin(cx) {
+                OutboundStream::AwaitingPong(mut pong) => match pong.poll_unpin(cx) {
                     Poll::Ready(Ok((stream, rtt))) => {
-                        self.outbound = Outbound::Idle(stream);
+                        self.outbound = OutboundStream::Idle(stream);
                         break Ok(rtt);
                     }
-                    Poll::Ready(Err(error)) => break Err(other(error)),
+                    Poll::Ready(Err(error)) => break Err(other_failure(error)),
                     Poll::Pending => {
-                        self.outbound = Outbound::Waiting(pong);
+                        self.outbound = OutboundStream::AwaitingPong(pong);
                         return Poll::Pending;
                     }
                 },
-                Outbound::Failed(failure) => break Err(failure),
+                OutboundStream::Failed(failure) => break Err(failure),
                 unchanged => {
                     self.outbound = unchanged;
                     return Poll::Pending;
                 }
             }
         };
-        self.is_due = false;
+
+        self.is_ping_due = false;
         Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(PingReport::Ended(
             result,
         )))
@@ -232,12 +251,12 @@ impl ConnectionHandler for PingHandler {
                 self.inbound = Some(answer(opened.protocol).boxed());
             }
             ConnectionEvent::FullyNegotiatedOutbound(opened) => {
-                self.outbound = Outbound::Idle(opened.protocol);
+                self.outbound = OutboundStream::Idle(opened.protocol);
             }
             ConnectionEvent::DialUpgradeError(failed) => {
-                self.outbound = Outbound::Failed(match failed.error {
+                self.outbound = OutboundStream::Failed(match failed.error {
                     StreamUpgradeError::NegotiationFailed => Failure::Unsupported,
-                    error => other(error),
+                    error => other_failure(error),
                 });
             }
             _ => {}
@@ -245,25 +264,35 @@ impl ConnectionHandler for PingHandler {
     }
 }
 
-fn other(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
+fn other_failure(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
     Failure::Other {
         error: Box::new(error),
     }
 }
 
-/// Sends a ping, and returns its round trip. The last bytes are random, so that a peer cannot answer early and seem near.
-async fn ping(mut stream: Stream, own: ProcessId) -> io::Result<(Stream, Duration)> {
-    let sent = [&MARK[..], &own.0, &random_bytes::<16>()].concat();
-    stream.write_all(&sent).await?;
+/// Sends a ping, and returns its round-trip time. The last bytes are random, so that a peer cannot
+/// answer early in order to seem nearer than it is.
+async fn ping(mut stream: Stream, own_process: ProcessId) -> io::Result<(Stream, Duration)> {
+    let payload = [
+        &PROCESS_ID_PREFIX[..],
+        &own_process.0,
+        &random_bytes::<16>(),
+    ]
+    .concat();
+    stream.write_all(&payload).await?;
     stream.flush().await?;
-    let (started, mut echo) = (Instant::now(), Payload::default());
+    let sent_at = Instant::now();
+
+    let mut echo = Payload::default();
     stream.read_exact(&mut echo).await?;
-    match sent == echo {
-        true => Ok((stream, started.elapsed())),
-        false => Err(io::ErrorKind::InvalidData.into()),
+    if payload == echo {
+        Ok((stream, sent_at.elapsed()))
+    } else {
+        Err(io::ErrorKind::InvalidData.into())
     }
 }
 
+/// Echoes the next ping on the stream, and returns its payload.
 async fn answer(mut stream: Stream) -> io::Result<(Stream, Payload)> {
     let mut payload = Payload::default();
     stream.read_exact(&mut payload).await?;

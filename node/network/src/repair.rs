@@ -1,5 +1,5 @@
-//! The service's side of repairs: performs the steps that [`super::vote_paths`] decides on when votes do
-//! not arrive between this node and a validator.
+//! Performs the repair steps that [`super::vote_paths`] decides on when votes do not arrive between
+//! this node and a validator.
 
 use std::time::Instant;
 
@@ -8,6 +8,7 @@ use axolotl_common::PublicKey;
 use super::{RequestError, identity::peer_id, service::Service};
 
 impl Service {
+    /// Sends this node's gossip subscriptions to a peer again.
     pub(super) fn announce(&mut self, peer: &PublicKey) {
         if self.is_connected(peer) {
             self.parts.metrics.repair("announce");
@@ -15,14 +16,16 @@ impl Service {
         }
     }
 
+    /// Closes all connections to a peer, which is then dialled again.
     pub(super) fn reconnect(&mut self, peer: &PublicKey) {
         self.parts.metrics.repair("reconnect");
         self.parts.peers.dial_soon(peer);
-        // An error means that there is no connection: it is dialled anyway.
+        // An error means that there is no connection, in which case the peer is dialled anyway.
         let _ = self.parts.swarm.disconnect_peer_id(peer_id(peer));
     }
 
-    /// Replaces the swarm by a new one. If the new one cannot be created or cannot listen, the old one stays.
+    /// Replaces the swarm with a new one. The old swarm stays if the new one cannot be created. A
+    /// new swarm that cannot listen is kept, and still dials its peers.
     pub(super) fn restart(&mut self) {
         let mut swarm = match (self.parts.make_swarm)() {
             Ok(swarm) => swarm,
@@ -32,31 +35,36 @@ impl Service {
             }
         };
         self.parts.metrics.repair("restart");
-        for address in &self.parts.advertised {
+
+        for address in &self.parts.advertised_addresses {
             swarm.add_external_address(address.clone());
         }
         swarm
             .behaviour_mut()
             .handshakes
             .inherit(&mut self.behaviour().handshakes);
-        // The old one goes first: both listen on one port.
+
+        // Drop the old swarm before the new one listens, because both use the same port.
         drop(std::mem::replace(&mut self.parts.swarm, swarm));
-        self.listening.clear();
-        let listen = self.parts.listen.clone();
-        if let Err(error) = self.parts.swarm.listen_on(listen) {
+        self.bound_addresses.clear();
+        let listen_address = self.parts.listen_address.clone();
+        if let Err(error) = self.parts.swarm.listen_on(listen_address) {
             tracing::error!(%error, "the restarted network is not listening; it dials other peers, and will be restarted again");
         }
-        let restarts = || RequestError::Restarted;
+
+        // Fail the open requests, which ended with the old swarm. An error from `send` means that
+        // the caller has stopped waiting.
         for (_, (_, reply)) in self.statuses.drain() {
             if let Some(reply) = reply {
-                // An error means that the caller has stopped waiting.
-                let _ = reply.send(Err(restarts()));
+                let _ = reply.send(Err(RequestError::Restarted));
             }
         }
         for (_, (_, reply)) in self.blocks.drain() {
-            let _ = reply.send(Err(restarts()));
+            let _ = reply.send(Err(RequestError::Restarted));
         }
         self.transactions = 0;
+
+        // The new swarm has no connections, and its allow list is empty.
         let now = Instant::now();
         self.parts.peers.all_disconnected(now);
         self.announce_changes(now);

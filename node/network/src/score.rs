@@ -10,24 +10,24 @@ use super::limits::{BAN_MAX, BAN_MEMORY, BAN_MIN, BAN_SCORE, SCORE_DECAY_PER_S};
 pub enum Fault {
     /// Bytes that do not decode.
     Garbage,
-    /// A message longer than allowed, or with more in it.
+    /// A message that is longer than allowed, or has too many items.
     Oversized,
     /// A gossip message that decodes and is invalid, such as one with a wrong signature.
     InvalidMessage,
     /// A block from sync that is refused, or whose certificate proves nothing.
     InvalidBlock,
-    /// The peer is of another chain.
+    /// The peer belongs to another chain.
     WrongChain,
     /// More messages or bytes than the rate allows.
     Flood,
     /// The peer ended a gossip stream and opened another, as happens when a frame does not decode.
     StreamReset,
-    /// No answer in time, or blocks that it claimed to have were not given.
+    /// The peer did not answer in time, or did not send blocks that it claimed to have.
     Unanswered,
 }
 
 impl Fault {
-    /// Points.
+    /// Returns the points that the fault adds to a peer's score.
     pub fn points(self) -> u32 {
         match self {
             Self::WrongChain | Self::InvalidBlock | Self::Oversized => 100,
@@ -38,7 +38,7 @@ impl Fault {
         }
     }
 
-    /// Label in metrics and logs.
+    /// Returns the fault's label in metrics and logs.
     pub fn label(self) -> &'static str {
         match self {
             Self::Garbage => "garbage",
@@ -53,65 +53,75 @@ impl Fault {
     }
 }
 
-/// Points of one peer, and its bans.
+/// The penalty points and bans of one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Score {
     points: f64,
-    at: Option<Instant>,
-    bans: u32,
+    last_fault_at: Option<Instant>,
+    recent_bans: u32,
     banned_until: Option<Instant>,
 }
 
 impl Score {
     /// Charges a fault. Returns the duration of the ban, if the peer is banned for it.
     pub(crate) fn charge(&mut self, now: Instant, fault: Fault) -> Option<Duration> {
-        let idle = self.at.map_or(0.0, |at| (now - at).as_secs_f64());
-        self.points = (self.points - idle * SCORE_DECAY_PER_S).max(0.0) + f64::from(fault.points());
-        self.at = Some(now);
-        if self.points < f64::from(BAN_SCORE) || self.banned(now) {
+        let elapsed_s = self
+            .last_fault_at
+            .map_or(0.0, |at| (now - at).as_secs_f64());
+        let remaining_points = (self.points - elapsed_s * SCORE_DECAY_PER_S).max(0.0);
+        self.points = remaining_points + f64::from(fault.points());
+        self.last_fault_at = Some(now);
+        if self.points < f64::from(BAN_SCORE) || self.is_banned(now) {
             return None;
         }
-        if self
+
+        let is_last_ban_forgotten = self
             .banned_until
-            .is_some_and(|until| now - until > BAN_MEMORY)
-        {
-            self.bans = 0;
+            .is_some_and(|until| now - until > BAN_MEMORY);
+        if is_last_ban_forgotten {
+            self.recent_bans = 0;
         }
-        let length = (BAN_MIN * 2u32.saturating_pow(self.bans.min(16))).min(BAN_MAX);
-        self.bans += 1;
-        self.banned_until = Some(now + length);
+
+        let ban_duration = (BAN_MIN * 2u32.saturating_pow(self.recent_bans.min(16))).min(BAN_MAX);
+        self.recent_bans += 1;
+        self.banned_until = Some(now + ban_duration);
         self.points = 0.0;
-        Some(length)
+        Some(ban_duration)
     }
 
     /// Returns whether the peer is banned.
-    pub(crate) fn banned(&self, now: Instant) -> bool {
+    pub(crate) fn is_banned(&self, now: Instant) -> bool {
         self.banned_until.is_some_and(|until| now < until)
     }
 }
 
-/// A token bucket that holds two seconds' worth.
+/// A rate limit that allows bursts of two seconds' worth of tokens.
 #[derive(Clone, Debug)]
-pub(crate) struct Rate {
-    per_s: f64,
+pub(crate) struct TokenBucket {
+    tokens_per_s: f64,
     tokens: f64,
-    at: Instant,
+    refilled_at: Instant,
 }
 
-impl Rate {
-    pub(crate) fn new(now: Instant, per_s: f64) -> Self {
+impl TokenBucket {
+    /// Creates a full bucket.
+    pub(crate) fn new(now: Instant, tokens_per_s: f64) -> Self {
         Self {
-            per_s,
-            tokens: 2.0 * per_s,
-            at: now,
+            tokens_per_s,
+            tokens: 2.0 * tokens_per_s,
+            refilled_at: now,
         }
     }
 
-    /// Takes tokens, if there are enough.
+    /// Takes tokens if there are enough, and returns whether there were.
     pub(crate) fn take(&mut self, now: Instant, tokens: f64) -> bool {
-        let elapsed = now.saturating_duration_since(self.at).as_secs_f64();
-        self.at = now;
-        self.tokens = (self.tokens + elapsed * self.per_s).min(2.0 * self.per_s);
+        let elapsed_s = now
+            .saturating_duration_since(self.refilled_at)
+            .as_secs_f64();
+        let capacity = 2.0 * self.tokens_per_s;
+        self.refilled_at = now;
+        self.tokens = (self.tokens + elapsed_s * self.tokens_per_s).min(capacity);
+
         if self.tokens < tokens {
             return false;
         }
@@ -132,9 +142,9 @@ mod tests {
             assert_eq!(score.charge(start, Fault::InvalidMessage), None);
         }
         assert_eq!(score.charge(start, Fault::InvalidMessage), Some(BAN_MIN));
-        assert!(score.banned(start + BAN_MIN / 2));
+        assert!(score.is_banned(start + BAN_MIN / 2));
         let later = start + BAN_MIN;
-        assert!(!score.banned(later));
+        assert!(!score.is_banned(later));
         assert_eq!(score.charge(later, Fault::WrongChain), Some(BAN_MIN * 2));
         let mut at = later;
         for _ in 0..20 {
@@ -159,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_allows_its_rate() {
+    fn a_token_bucket_allows_a_burst_and_then_its_rate() {
         let start = Instant::now();
-        let mut rate = Rate::new(start, 10.0);
+        let mut rate = TokenBucket::new(start, 10.0);
         assert_eq!((0..100).filter(|_| rate.take(start, 1.0)).count(), 20);
         let later = start + Duration::from_secs(1);
         assert_eq!((0..100).filter(|_| rate.take(later, 1.0)).count(), 10);

@@ -1,4 +1,5 @@
-//! The task that owns the swarm.
+//! The task that owns the libp2p swarm. It runs the commands of the [`super::Network`] handles,
+//! turns swarm events into events for the node, and checks the timers of all peers.
 
 use std::{collections::HashMap, path::PathBuf, pin::pin, sync::Arc, time::Instant};
 
@@ -41,77 +42,81 @@ type Event = SwarmEvent<BehaviourEvent>;
 pub(crate) type StatusReply = oneshot::Sender<Result<PeerStatus, RequestError>>;
 pub(crate) type BlocksAnswer = oneshot::Sender<Result<SyncResponse, RequestError>>;
 
-/// Makes a swarm that listens nowhere yet.
+/// Creates a swarm that is not listening yet.
 pub(crate) type MakeSwarm = Box<dyn Fn() -> Result<Swarm<Behaviour>, NetworkError> + Send>;
 
-/// Parts of the service.
+/// The settings, channels and components from which the service is built.
 pub(crate) struct Parts {
     pub(crate) swarm: Swarm<Behaviour>,
-    /// Makes another swarm of the same settings.
+    /// Creates another swarm with the same settings, for a restart of the network.
     pub(crate) make_swarm: MakeSwarm,
-    /// Listen address of the swarm; the port is never 0.
-    pub(crate) listen: Multiaddr,
+    /// The port is never 0, so a restarted swarm listens on the same port.
+    pub(crate) listen_address: Multiaddr,
     pub(crate) topics: Topics,
     pub(crate) chain: ChainRef,
     pub(crate) max_consensus_bytes: usize,
-    pub(crate) advertised: Vec<Multiaddr>,
+    pub(crate) advertised_addresses: Vec<Multiaddr>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) own_commands: mpsc::WeakSender<Command>,
-    /// Messages with transactions.
+    /// Commands that send transactions. They have their own queue, so that they do not delay votes.
     pub(crate) transactions: mpsc::Receiver<Command>,
-    /// Verdicts that send nothing. Never awaited: each would wake this thread.
+    /// Validation results for gossip messages that cause nothing to be sent. The queue is drained
+    /// but never awaited, because each result would otherwise wake this thread.
     pub(crate) verdicts: mpsc::Receiver<Command>,
     pub(crate) events: EventSender,
     pub(crate) peers: Peers,
     pub(crate) peers_sender: watch::Sender<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses_sender: watch::Sender<Vec<String>>,
-    pub(crate) book: Option<PathBuf>,
+    pub(crate) book_path: Option<PathBuf>,
     pub(crate) status: StatusSource,
     pub(crate) metrics: Metrics,
     pub(crate) library_metrics: libp2p::metrics::Metrics,
     pub(crate) shutdown: CancellationToken,
-    pub(crate) first_address: Multiaddr,
+    pub(crate) first_bound_address: Multiaddr,
 }
 
 /// The task's state.
 pub(crate) struct Service {
     pub(super) parts: Parts,
-    pub(super) listening: Vec<Multiaddr>,
+    pub(super) bound_addresses: Vec<Multiaddr>,
     /// Status requests that this node sent, with the callers that wait for the answers.
     pub(super) statuses: HashMap<rr::OutboundRequestId, (PublicKey, Option<StatusReply>)>,
+    /// Sync requests that this node sent, with the callers that wait for the answers.
     pub(super) blocks: HashMap<rr::OutboundRequestId, (PublicKey, BlocksAnswer)>,
+    /// The number of open requests that carry transactions to a peer.
     pub(super) transactions: usize,
-    banned: Vec<PublicKey>,
-    /// Whether a heartbeat has put off a deadline since the timer was set.
-    has_heartbeat: bool,
-    /// The last event of a request for blocks, state or transactions.
-    requested: Instant,
-    book_written: Instant,
+    banned_peers: Vec<PublicKey>,
+    /// Whether a heartbeat has postponed a deadline since the timer was set.
+    has_new_heartbeat: bool,
+    /// The time of the last event of a request for blocks, state or transactions.
+    last_request_event_at: Instant,
+    book_written_at: Instant,
 }
 
 impl Service {
     pub(crate) fn new(parts: Parts) -> Self {
         Self {
-            listening: vec![parts.first_address.clone()],
+            bound_addresses: vec![parts.first_bound_address.clone()],
             parts,
             statuses: HashMap::new(),
             blocks: HashMap::new(),
             transactions: 0,
-            banned: Vec::new(),
-            has_heartbeat: false,
-            requested: Instant::now(),
-            book_written: Instant::now(),
+            banned_peers: Vec::new(),
+            has_new_heartbeat: false,
+            last_request_event_at: Instant::now(),
+            book_written_at: Instant::now(),
         }
     }
 
     /// Runs until [`super::Network::shutdown`], or until no handle is left.
     pub(crate) async fn run(mut self) {
-        let mut checked = Instant::now();
-        let mut timer = pin!(sleep_until(checked.into()));
+        let mut last_check = Instant::now();
+        let mut timer = pin!(sleep_until(last_check.into()));
         let shutdown = self.parts.shutdown.clone();
+
         loop {
-            // Fair on purpose: a burst of commands must not keep arrived messages waiting, nor the
-            // other way round.
+            // The select is unbiased on purpose: a burst of commands must not starve incoming
+            // messages, nor the other way round.
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 command = self.parts.commands.recv() => match command {
@@ -121,23 +126,29 @@ impl Service {
                 Some(command) = self.parts.transactions.recv() => self.on_command(command),
                 event = self.parts.swarm.select_next_some() => self.on_event(event),
                 () = &mut timer => {
-                    // First: a heartbeat among them saves a ping.
+                    // Take the verdicts before the tick, because an accepted heartbeat saves a
+                    // ping.
                     self.take_verdicts();
-                    checked = Instant::now();
-                    self.on_tick(checked);
-                    timer.as_mut().reset(self.parts.peers.next_check(checked).into());
+                    last_check = Instant::now();
+                    self.on_tick(last_check);
+                    timer.as_mut().reset(self.parts.peers.next_check(last_check).into());
                 }
             }
+
             self.take_verdicts();
-            let has_changed = self.publish_peers() | std::mem::take(&mut self.has_heartbeat);
-            // A reset would put off a check that is due, again and again under a flood of changes.
-            if has_changed && Instant::now() < timer.deadline().into_std() {
-                timer
-                    .as_mut()
-                    .reset(self.parts.peers.next_check(checked).into());
+            let have_peers_changed = self.publish_peers();
+            let has_new_heartbeat = std::mem::take(&mut self.has_new_heartbeat);
+
+            // Leave an expired timer alone. Under a flood of changes, resetting it would postpone
+            // the check again and again.
+            let may_deadlines_have_moved = have_peers_changed || has_new_heartbeat;
+            if may_deadlines_have_moved && Instant::now() < timer.deadline().into_std() {
+                let next_check = self.parts.peers.next_check(last_check);
+                timer.as_mut().reset(next_check.into());
             }
         }
-        if let Some(path) = &self.parts.book
+
+        if let Some(path) = &self.parts.book_path
             && let Err(error) = self.parts.peers.book().write(path)
         {
             tracing::warn!(path = %path.display(), %error, "the peer book was not written");
@@ -198,17 +209,20 @@ impl Service {
         self.parts.swarm.behaviour_mut()
     }
 
+    /// Passes the validation result of a message to gossip, and charges the sender if the message
+    /// is rejected.
     fn judge(&mut self, token: &MessageToken, verdict: GossipValidation) {
         let acceptance = match verdict {
             GossipValidation::Accept => gossipsub::MessageAcceptance::Accept,
             GossipValidation::Ignore => gossipsub::MessageAcceptance::Ignore,
             GossipValidation::Reject => gossipsub::MessageAcceptance::Reject,
         };
-        // `false`: judged too late to be passed on.
+        // The ignored result is `false` if the verdict came too late for the message to be relayed.
         self.behaviour()
             .gossip
             .inner
             .report_message_validation_result(&token.id, &token.source, acceptance);
+
         if verdict == GossipValidation::Reject
             && let Some(key) = public_key(&token.source)
         {
@@ -221,22 +235,30 @@ impl Service {
             return;
         };
         self.parts.peers.heartbeat(token.read_at, &from);
-        self.has_heartbeat = true;
-        // Gossip announces only what is accepted.
-        match token.is_direct && self.parts.peers.relays_in_doubt(&from) {
-            true => self.judge(token, GossipValidation::Ignore),
-            false => self.judge(token, GossipValidation::Accept),
-        }
+        self.has_new_heartbeat = true;
+
+        // Gossip announces only accepted messages to other peers. A direct heartbeat needs no
+        // announcement if its sender switches to the relayed topic when a connection is in doubt.
+        let verdict = if token.is_direct && self.parts.peers.relays_in_doubt(&from) {
+            GossipValidation::Ignore
+        } else {
+            GossipValidation::Accept
+        };
+        self.judge(token, verdict);
+
         self.close_duplicates(Instant::now());
     }
 
-    /// Closes the second connection of peers that dialled each other at the same moment. What is under way on it is lost, so
-    /// this waits for a heartbeat: they come only while no blocks are decided.
+    /// Closes the second connection between peers that dialled each other at the same moment.
+    ///
+    /// Messages in flight on that connection are lost. This therefore runs only after a heartbeat,
+    /// because heartbeats are sent only while no blocks are being decided.
     fn close_duplicates(&mut self, now: Instant) {
-        let is_waiting = !self.blocks.is_empty() || !self.statuses.is_empty();
-        if is_waiting || now < self.requested + QUIET_BEFORE_CLOSE {
+        let has_open_requests = !self.blocks.is_empty() || !self.statuses.is_empty();
+        if has_open_requests || now < self.last_request_event_at + QUIET_BEFORE_CLOSE {
             return;
         }
+
         for connection in self.parts.peers.take_duplicates(now) {
             tracing::debug!(%connection, "closing a duplicate connection");
             self.parts.swarm.close_connection(connection);
@@ -250,19 +272,22 @@ impl Service {
     fn set_allowed(&mut self, list: &std::collections::BTreeMap<PublicKey, Vec<String>>) {
         let now = Instant::now();
         let (added, removed) = self.parts.peers.set_allowed(now, list);
+
         for key in removed {
             let peer = peer_id(&key);
             self.behaviour().allowed.disallow_peer(peer);
             self.behaviour().kad.remove_peer(&peer);
-            self.banned.retain(|banned| *banned != key);
+            self.banned_peers.retain(|banned| *banned != key);
         }
         for key in added {
-            if self.parts.peers.admitted(now, &key) {
+            if self.parts.peers.is_admitted(now, &key) {
                 self.behaviour().allowed.allow_peer(peer_id(&key));
             } else {
-                self.banned.push(key);
+                // The peer is still banned. A tick admits it once the ban has expired.
+                self.banned_peers.push(key);
             }
         }
+
         self.dial_due(now);
     }
 
@@ -277,10 +302,11 @@ impl Service {
     }
 
     pub(super) fn dial_due(&mut self, now: Instant) {
-        for (key, addresses) in self.parts.peers.dials(now) {
+        for (key, addresses) in self.parts.peers.take_due_dials(now) {
             let options = DialOpts::peer_id(peer_id(&key))
                 .addresses(addresses)
-                // Not "disconnected", too: a dead connection may still be closing.
+                // Do not also require that the peer is disconnected: a dead connection may still
+                // be closing.
                 .condition(PeerCondition::NotDialing)
                 .build();
             self.dial(options, Some(&key));
@@ -288,35 +314,49 @@ impl Service {
     }
 
     fn on_tick(&mut self, now: Instant) {
-        let peers = &self.parts.peers;
-        let back: Vec<_> = self
-            .banned
-            .iter()
-            .filter(|key| peers.admitted(now, key))
-            .copied()
-            .collect();
-        self.banned.retain(|key| !back.contains(key));
-        for key in back {
-            self.behaviour().allowed.allow_peer(peer_id(&key));
-        }
+        self.lift_expired_bans(now);
+
         self.parts.peers.note_transfers(now);
         for connection in self.parts.peers.take_overdue(now) {
             tracing::debug!(%connection, "no sign of life; the connection is closed");
             self.parts.swarm.close_connection(connection);
         }
-        for (key, connection) in self.parts.peers.pings(now) {
+        for (key, connection) in self.parts.peers.take_due_pings(now) {
             self.behaviour().ping.send(peer_id(&key), connection);
         }
+
         self.dial_due(now);
         self.ask_due_statuses(now);
         self.announce_changes(now);
-        if now - self.book_written >= BOOK_INTERVAL
-            && let Some(path) = &self.parts.book
+        self.write_book_if_due(now);
+    }
+
+    fn lift_expired_bans(&mut self, now: Instant) {
+        let peers = &self.parts.peers;
+        let readmitted: Vec<_> = self
+            .banned_peers
+            .iter()
+            .filter(|key| peers.is_admitted(now, key))
+            .copied()
+            .collect();
+
+        self.banned_peers.retain(|key| !readmitted.contains(key));
+        for key in readmitted {
+            self.behaviour().allowed.allow_peer(peer_id(&key));
+        }
+    }
+
+    /// Writes the peer book in the background if it has changed, at most once per
+    /// [`BOOK_INTERVAL`].
+    fn write_book_if_due(&mut self, now: Instant) {
+        if now - self.book_written_at >= BOOK_INTERVAL
+            && let Some(path) = &self.parts.book_path
             && let Some(book) = self.parts.peers.take_book()
         {
-            self.book_written = now;
+            self.book_written_at = now;
             let path = path.clone();
-            // Lost at a crash at worst: the book is written again with the next change.
+            // Nothing waits for the write. At worst a crash loses it, and the book is written again
+            // with the next change.
             drop(tokio::task::spawn_blocking(move || {
                 if let Err(error) = book.write(&path) {
                     tracing::warn!(path = %path.display(), %error, "the peer book was not written");
@@ -326,13 +366,14 @@ impl Service {
     }
 
     fn ask_due_statuses(&mut self, now: Instant) {
-        for peer in self.parts.peers.statuses(now, &*self.parts.status) {
+        for peer in self.parts.peers.take_due_statuses(now, &*self.parts.status) {
             self.request_status(peer, None);
         }
     }
 
+    /// Notifies the node of the peers that have connected or disconnected since the last call.
     pub(super) fn announce_changes(&mut self, now: Instant) {
-        for change in self.parts.peers.changes(now) {
+        for change in self.parts.peers.take_changes(now) {
             match change {
                 PeerChange::Connected(key) => {
                     tracing::info!(peer = %key, "peer connected");
@@ -348,26 +389,28 @@ impl Service {
         }
     }
 
+    /// Charges a fault to a peer, and disconnects the peer if that leads to a ban.
     pub(super) fn charge(&mut self, key: &PublicKey, fault: Fault) {
         self.parts.metrics.fault(fault.label());
         let ban = self.parts.peers.charge(Instant::now(), key, fault);
         tracing::debug!(peer = %key, fault = fault.label(), "fault of a peer");
-        if let Some(length) = ban {
+
+        if let Some(ban_duration) = ban {
             self.parts.metrics.bans.inc();
             tracing::warn!(
                 peer = %key,
                 fault = fault.label(),
-                for_s = length.as_secs(),
+                for_s = ban_duration.as_secs(),
                 "peer cut off for its faults; look at its log, or take it from the membership"
             );
             self.behaviour().allowed.disallow_peer(peer_id(key));
-            if !self.banned.contains(key) {
-                self.banned.push(*key);
+            if !self.banned_peers.contains(key) {
+                self.banned_peers.push(*key);
             }
         }
     }
 
-    /// Returns whether the peers have changed.
+    /// Sends the information about peers to the handles if it has changed. Returns whether it has.
     fn publish_peers(&mut self) -> bool {
         let Some(infos) = self.parts.peers.take_infos(Instant::now()) else {
             return false;
@@ -377,10 +420,15 @@ impl Service {
     }
 
     fn publish_addresses(&self) {
-        let own = *self.parts.swarm.local_peer_id();
-        let all = self.parts.advertised.iter().chain(&self.listening);
-        let all = all.map(|address| format!("{address}/p2p/{own}")).collect();
-        self.parts.addresses_sender.send_replace(all);
+        let own_id = *self.parts.swarm.local_peer_id();
+        let addresses = self
+            .parts
+            .advertised_addresses
+            .iter()
+            .chain(&self.bound_addresses)
+            .map(|address| format!("{address}/p2p/{own_id}"))
+            .collect();
+        self.parts.addresses_sender.send_replace(addresses);
     }
 
     fn on_event(&mut self, event: Event) {
@@ -396,14 +444,16 @@ impl Service {
                 ..
             } => {
                 if let Some(key) = public_key(&peer_id) {
-                    let dialled = endpoint
+                    let dialled_address = endpoint
                         .is_dialer()
                         .then(|| endpoint.get_remote_address().clone());
                     self.parts
                         .peers
-                        .connected(now, &key, connection_id, dialled);
+                        .connected(now, &key, connection_id, dialled_address);
+
                     if self.parts.peers.must_withdraw_push(&key) {
-                        // Consecutive requests take the connections in turn.
+                        // A new status withdraws the promise to push. Consecutive requests use the
+                        // connections in turn, so this sends one on each connection.
                         for _ in 0..num_established.get() {
                             self.request_status(key, None);
                         }
@@ -419,7 +469,7 @@ impl Service {
             } => {
                 if let Some(key) = public_key(&peer_id) {
                     tracing::debug!(peer = %key, ?cause, "connection closed");
-                    // There is no cause where this node closed the connection.
+                    // `cause` is `None` if this node closed the connection.
                     match cause {
                         Some(_) => self.parts.peers.closed_by_peer(now, &key, connection_id),
                         None => self.parts.peers.disconnected(now, &key, connection_id),
@@ -444,13 +494,13 @@ impl Service {
                 }
             }
             SwarmEvent::NewListenAddr { address, .. } => {
-                if !self.listening.contains(&address) {
-                    self.listening.push(address);
+                if !self.bound_addresses.contains(&address) {
+                    self.bound_addresses.push(address);
                 }
                 self.publish_addresses();
             }
             SwarmEvent::ExpiredListenAddr { address, .. } => {
-                self.listening.retain(|other| *other != address);
+                self.bound_addresses.retain(|other| *other != address);
                 self.publish_addresses();
             }
             SwarmEvent::ListenerClosed { reason, .. } => {
@@ -476,19 +526,19 @@ impl Service {
             }
             BehaviourEvent::Status(event) => self.on_status(now, event),
             BehaviourEvent::Sync(event) => {
-                self.requested = now;
+                self.last_request_event_at = now;
                 self.on_sync(now, event);
             }
             BehaviourEvent::Transactions(event) => {
-                self.requested = now;
+                self.last_request_event_at = now;
                 self.on_transactions(now, event);
             }
             BehaviourEvent::Identify(event) => self.on_identify(event),
             BehaviourEvent::Kad(event) => self.on_kad(event),
             BehaviourEvent::Ping(PingEvent::Ended(event)) => self.on_ping(now, event),
-            BehaviourEvent::Ping(PingEvent::Named(peer, connection, process)) => {
+            BehaviourEvent::Ping(PingEvent::ProcessIdentified(peer, connection, process)) => {
                 if let Some(key) = public_key(&peer) {
-                    self.parts.peers.named(&key, connection, process);
+                    self.parts.peers.set_process(&key, connection, process);
                 }
             }
             BehaviourEvent::Allowed(event) => match event {},
@@ -497,11 +547,16 @@ impl Service {
         }
     }
 
-    fn subscribed(&mut self, peer: &PeerId, topic: &gossipsub::TopicHash, subscribed: bool) {
+    fn on_subscription(
+        &mut self,
+        peer: &PeerId,
+        topic: &gossipsub::TopicHash,
+        is_subscribed: bool,
+    ) {
         if *topic == self.parts.topics.consensus.hash()
             && let Some(key) = public_key(peer)
         {
-            self.parts.peers.subscribed(&key, subscribed);
+            self.parts.peers.set_subscribed(&key, is_subscribed);
         }
     }
 
@@ -514,10 +569,10 @@ impl Service {
                 message,
             } => (propagation_source, message_id, message),
             gossipsub::Event::Subscribed { peer_id, topic } => {
-                return self.subscribed(&peer_id, &topic, true);
+                return self.on_subscription(&peer_id, &topic, true);
             }
             gossipsub::Event::Unsubscribed { peer_id, topic } => {
-                return self.subscribed(&peer_id, &topic, false);
+                return self.on_subscription(&peer_id, &topic, false);
             }
             gossipsub::Event::SlowPeer {
                 peer_id,
@@ -532,6 +587,7 @@ impl Service {
         let Some(from) = public_key(&source) else {
             return;
         };
+
         let topics = &self.parts.topics;
         let token = MessageToken {
             id,
@@ -539,18 +595,21 @@ impl Service {
             is_direct: topics.direct().iter().any(|t| t.hash() == message.topic),
             read_at: now,
         };
+        let is_consensus = [&topics.consensus, &topics.consensus_direct]
+            .iter()
+            .any(|topic| topic.hash() == message.topic);
+        let is_record = message.topic == topics.records.hash();
+
+        // Check the length and the rate before anything is decoded.
         let length = message.data.len();
-        let consensus = [&topics.consensus, &topics.consensus_direct];
-        let consensus = consensus.iter().any(|t| t.hash() == message.topic);
-        let record = message.topic == topics.records.hash();
-        let (max, traffic) = if consensus {
+        let (max_bytes, traffic) = if is_consensus {
             (self.parts.max_consensus_bytes, Traffic::Consensus)
-        } else if record {
+        } else if is_record {
             (MAX_RECORD_MESSAGE_BYTES, Traffic::Records)
         } else {
             (MAX_TRANSACTIONS_MESSAGE_BYTES, Traffic::Transactions)
         };
-        let fault = if length > max {
+        let fault = if length > max_bytes {
             Some(Fault::Oversized)
         } else if !self.parts.peers.allowance(now, &from, traffic, length) {
             self.parts.metrics.dropped("rate");
@@ -563,7 +622,8 @@ impl Service {
             self.charge(&from, fault);
             return;
         }
-        if consensus {
+
+        if is_consensus {
             self.parts.events.offer(NetworkEvent::Consensus {
                 from,
                 bytes: message.data.into(),
@@ -571,7 +631,8 @@ impl Service {
             });
             return;
         }
-        if record {
+
+        if is_record {
             let event = NetworkEvent::Record {
                 from,
                 bytes: message.data.into(),
@@ -582,6 +643,8 @@ impl Service {
             }
             return;
         }
+
+        // The remaining topics carry transactions.
         let decoded = decode_transactions(
             &message.data,
             MAX_TRANSACTIONS_MESSAGE_BYTES,
@@ -615,15 +678,17 @@ impl Service {
             self.charge(&key, Fault::WrongChain);
             return;
         }
-        // A loopback address means something only between nodes of one machine.
-        let near = self.listening.iter().all(is_loopback);
+
+        // A peer's loopback address is useful only between nodes on the same machine.
+        let is_loopback_only = self.bound_addresses.iter().all(is_loopback);
         let addresses: Vec<_> = info
             .listen_addrs
             .into_iter()
-            .filter(|address| near || !is_loopback(address))
+            .filter(|address| is_loopback_only || !is_loopback(address))
             .take(super::limits::MAX_ADDRESSES_PER_PEER)
             .collect();
-        if self.parts.peers.admitted(Instant::now(), &key) {
+
+        if self.parts.peers.is_admitted(Instant::now(), &key) {
             for address in &addresses {
                 self.behaviour().kad.add_address(&peer_id, address.clone());
             }
@@ -637,7 +702,7 @@ impl Service {
             return;
         };
         if let Some(key) = public_key(&peer) {
-            self.parts.peers.find(&key, address);
+            self.parts.peers.learn_second_hand(&key, address);
         }
     }
 
@@ -655,7 +720,8 @@ impl Service {
                 tracing::debug!(peer = %key, "pings are not supported; the connection is closed");
                 self.parts.swarm.close_connection(event.connection);
             }
-            // The connection stays: if the peer has exited, closing it here would hide that.
+            // Keep the connection. If the peer has exited, closing the connection from this side
+            // would hide the evidence, which is that the peer closed it.
             Err(error) => {
                 tracing::debug!(peer = %key, %error, "a ping failed");
                 self.parts.peers.ping_failed(now, &key, event.connection);

@@ -33,7 +33,8 @@ const MAX_FRAMING_BYTES: usize = 16 << 10;
 /// Shortest interval between two warnings about slow transfers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// When the last of those warnings was logged. All transfers of a process share its line.
+/// When the last warning about a slow transfer was logged. The time is global, because all
+/// transfers of a process share one network link.
 static LAST_WARNING_AT: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Counts the bytes that transfers have moved. Clones share the count.
@@ -46,7 +47,7 @@ impl ByteCounter {
         self.0.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Returns whether both share one count.
+    /// Returns whether both counters share one count.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -84,7 +85,7 @@ pub struct MinSpeed {
 impl MinSpeed {
     /// The speed below which another source is worth trying: a tenth of the upload speed of a slow
     /// home connection. At this speed a gigabyte takes hours, while other sources could send it in
-    /// minutes. The period is longer than a busy peer declines requests.
+    /// minutes. The period outlasts the time for which a busy peer declines requests.
     pub const PREFERRED: Self = Self {
         bytes_per_second: 64 << 10,
         period: Duration::from_secs(30),
@@ -159,7 +160,8 @@ impl MinSpeed {
         self.run(counter, transfer, |_| {}).await
     }
 
-    /// As [`Self::enforce`], and warns if the answer of `source` needs more than one period.
+    /// Runs a transfer like [`Self::enforce`], and warns if the answer of `source` needs more than
+    /// one period.
     ///
     /// # Errors
     /// As [`Self::enforce`].
@@ -194,7 +196,8 @@ impl MinSpeed {
 }
 
 /// Returns how many bytes an answer with this much content may take to transfer. Bytes count
-/// towards a speed before they are decoded, so a source could otherwise keep any speed with padding.
+/// towards a speed before they are decoded, so a source could otherwise keep any speed with
+/// padding.
 pub fn max_transferred_bytes(content_bytes: usize) -> usize {
     2 * content_bytes + MAX_FRAMING_BYTES
 }

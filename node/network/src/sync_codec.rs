@@ -47,6 +47,7 @@ impl SyncCodec {
     }
 }
 
+// A clone serves another stream, so it starts without a transfer.
 impl Clone for SyncCodec {
     fn clone(&self) -> Self {
         Self::new()
@@ -135,6 +136,7 @@ impl Codec for SyncCodec {
     }
 }
 
+/// Returns whether the stream ended in the middle of a message.
 fn is_cut_off(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     matches!(cause, Some(WireError::CutOff(_)))

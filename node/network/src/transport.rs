@@ -20,15 +20,15 @@ use socket2::SockRef;
 
 use super::limits::{MAX_UNSENT_BYTES, UNACKNOWLEDGED_TIMEOUT};
 
-/// The transport of a node with this key.
+/// Builds the transport of a node with this key.
 ///
-/// A connection whose peer acknowledges nothing for [`UNACKNOWLEDGED_TIMEOUT`] fails. Without that limit a
-/// connection whose path is gone cannot even be closed: libp2p flushes it first, which takes a quarter of an
-/// hour when the send buffer is full, and requests go on being sent on it meanwhile.
+/// A connection fails if its peer acknowledges nothing for [`UNACKNOWLEDGED_TIMEOUT`]. Without that
+/// limit, a connection whose network path is gone cannot even be closed: libp2p first flushes it,
+/// which takes a quarter of an hour if the send buffer is full, and keeps sending requests on it.
 pub(super) fn transport(
     key: &identity::Keypair,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, Box<dyn std::error::Error + Send + Sync>> {
-    let (config, options) = resolver();
+    let (config, options) = resolver_settings();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
     let transport = dns::tokio::Transport::custom(NoPortReuse(tcp), config, options)
         .map(|stream, _| {
@@ -51,8 +51,8 @@ pub(super) fn transport(
 
 /// Dials from an ephemeral port, whichever behaviour asks.
 ///
-/// libp2p binds a dial to `0.0.0.0:<listen port>` for NAT hole punching, which nodes do not use. That bind fails for as
-/// long as another socket has the port at any address of the machine.
+/// libp2p binds a dial to `0.0.0.0:<listen port>` for NAT hole punching, which nodes do not use.
+/// That bind fails for as long as another socket has the port at any address of the machine.
 struct NoPortReuse<T>(T);
 
 impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
@@ -90,8 +90,9 @@ impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
     }
 }
 
-/// Names are resolved again for each dial: a restarted container has another address.
-fn resolver() -> (ResolverConfig, ResolverOpts) {
+/// Returns the system's DNS settings with caching turned off. Names must be resolved again for each
+/// dial, because a restarted container has another address.
+fn resolver_settings() -> (ResolverConfig, ResolverOpts) {
     let (config, mut options) = system_conf::read_system_conf().unwrap_or_else(|error| {
         tracing::warn!(%error, "no usable resolver configuration; only literal addresses and hosts-file names can be dialled");
         (
@@ -99,8 +100,9 @@ fn resolver() -> (ResolverConfig, ResolverOpts) {
             ResolverOpts::default(),
         )
     });
+
     options.cache_size = 0;
-    // A silent name server must not use up the timeout.
+    // Ask all name servers at once, so that a silent one does not use up the timeout.
     options.num_concurrent_reqs = config.name_servers().len();
     options.positive_max_ttl = Some(Duration::ZERO);
     options.negative_max_ttl = Some(Duration::ZERO);

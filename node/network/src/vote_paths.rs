@@ -1,24 +1,27 @@
-//! Decides on repairs when votes do not arrive between this node and a validator. Pure: the caller provides
-//! the observations and performs the steps.
+//! Decides on repairs when votes do not arrive between this node and a validator. Pure: the caller
+//! provides the observations and performs the steps.
 //!
-//! A *path* to a validator is in trouble when
-//! - votes of others, or of this node, are seen for heights at which none of that validator arrives, although
-//!   by its status it is at those heights and may vote; or
-//! - its status, which holds the highest vote of this node that it has, lacks one that is long signed.
+//! A *path* is the flow of votes between this node and one validator. It is *in trouble* if
+//! - this node sees votes, its own or those of others, for heights at which no vote of the
+//!   validator arrives, although the validator's status shows that it is at those heights and may
+//!   vote; or
+//! - the validator's status, which reports the highest vote that it has from this node, lacks a
+//!   vote that this node signed long ago.
 //!
-//! A validator that lags decides a height by the votes of others, without one of its own. If the chain then falls idle, its next
-//! vote is not due before the next block: the pause is not counted.
+//! A lagging validator decides a height from the votes of others, without voting itself. If the
+//! chain then goes idle, its next vote is not due before the next block, so the pause does not
+//! count.
 //!
 //! | trouble for | step |
 //! |---|---|
-//! | [`ANNOUNCE_AFTER`] | subscriptions to gossip are announced to it again |
-//! | [`RECONNECT_AFTER`], then twice as long each time | its connections are closed, and it is dialled again |
-//! | [`RESTART_AFTER`], and a quorum is not within reach of good paths | the whole network of this node is restarted, at most once in [`RESTART_INTERVAL`], twice as long each time |
+//! | [`ANNOUNCE_AFTER`] | the gossip subscriptions are announced to the validator again |
+//! | [`RECONNECT_AFTER`], then twice as long each time | the validator's connections are closed, and it is dialled again |
+//! | [`RESTART_AFTER`], and the healthy paths do not make a quorum | this node's whole network is restarted, at most once in [`RESTART_INTERVAL`], which doubles each time |
 //!
-//! Only validators count, and only as many as may lie can be in trouble without being at fault: so a byzantine
-//! validator that reports wrong votes only loses its own connection occasionally, and cannot make this node
-//! restart its network. When some peers are merely disconnected while others are reachable, nothing is
-//! restarted: a restart would not bring them back.
+//! Only validators count, and a restart needs more bad paths than there may be Byzantine
+//! validators. So a validator that reports wrong votes only loses its own connection occasionally,
+//! and cannot make this node restart its network. When some peers are merely disconnected while
+//! others are reachable, nothing is restarted: a restart would not bring them back.
 
 use std::{
     collections::BTreeMap,
@@ -27,18 +30,22 @@ use std::{
 
 use axolotl_common::{Epoch, Height, PublicKey};
 
-/// Votes come within milliseconds, and are sent again after 0.7 s: four losses in a row are not a
-/// coincidence.
+/// Time in trouble after which the subscriptions are announced again. Votes arrive within
+/// milliseconds and are resent after 0.7 s, and four losses in a row are not a coincidence.
 pub const ANNOUNCE_AFTER: Duration = Duration::from_secs(3);
-/// Without votes for so long a chain is idle. Under load a height follows the last one within milliseconds.
+/// Time without votes after which the chain counts as idle. Under load, one height follows another
+/// within milliseconds.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// Longer than a ping takes to find a dead connection in most cases.
+/// Time in trouble before the first reconnection. In most cases a ping finds a dead connection
+/// sooner.
 pub const RECONNECT_AFTER: Duration = Duration::from_secs(5);
 /// Longest wait between two reconnections to one peer in trouble.
 pub const RECONNECT_MAX: Duration = Duration::from_secs(60);
-/// Long enough for one reconnection to have failed.
+/// Time without a quorum of healthy paths before the network is restarted. It is long enough for
+/// one reconnection to have failed.
 pub const RESTART_AFTER: Duration = Duration::from_secs(10);
-/// Up to so much more, so that nodes in the same trouble do not drop one another's connections in step.
+/// Longest random delay that is added before a restart, so that nodes in the same trouble do not
+/// drop one another's connections in lockstep.
 pub const RESTART_JITTER: Duration = Duration::from_secs(5);
 /// Shortest time between two restarts; it doubles while they do not help.
 pub const RESTART_INTERVAL: Duration = Duration::from_secs(60);
@@ -51,15 +58,15 @@ pub type VotePosition = (Epoch, Height);
 /// Observations of one other validator.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// Its key.
+    /// The validator's key.
     pub key: PublicKey,
-    /// Whether it is connected.
+    /// Whether the validator is connected.
     pub connected: bool,
-    /// Time since which its votes are missing; `None` also while its status shows that it cannot be
-    /// expected to vote.
+    /// Time since which the validator's votes are missing. Also `None` while its status shows that
+    /// it cannot be expected to vote.
     pub missing_since: Option<Instant>,
-    /// When its last status came, and the highest vote of this node in it. `None` while it does not count: the
-    /// validator is in another epoch, or has sent no status yet.
+    /// When the validator's last status arrived, and the highest vote of this node that the status
+    /// reports. `None` if the validator is in another epoch, or has sent no status yet.
     pub holds: Option<(Instant, Option<VotePosition>)>,
 }
 
@@ -68,9 +75,10 @@ pub struct Seen {
 pub struct View {
     /// The last vote of this node and when it was signed, if it votes.
     pub signed: Option<(VotePosition, Instant)>,
-    /// When the last vote of any validator arrived or was signed. `None` once there is one for a height that is not decided.
+    /// When the last vote of any validator arrived or was signed. `None` once there is a vote for
+    /// an undecided height.
     pub quiet_since: Option<Instant>,
-    /// Validators that make a quorum.
+    /// The number of validators that make a quorum.
     pub quorum: usize,
     /// The other validators of the epoch in force.
     pub others: Vec<Seen>,
@@ -87,183 +95,223 @@ pub enum RepairStep {
     Restart,
 }
 
-/// State of one path.
-#[derive(Clone, Debug)]
+/// The state of the path to one validator.
+#[derive(Clone, Debug, Default)]
 struct Path {
-    /// Start of the current connection.
-    connected: Option<Instant>,
-    /// A vote that its status should show, and when it was signed.
-    wanted: Option<(VotePosition, Instant)>,
-    /// When the chain was last seen idle with a vote of it missing.
-    excused: Option<Instant>,
+    connected_since: Option<Instant>,
+    /// A vote of this node that the validator's status should show, and when it was signed.
+    unconfirmed_vote: Option<(VotePosition, Instant)>,
+    /// When a missing vote of the validator was last excused, because the chain was idle.
+    last_excused_at: Option<Instant>,
     /// Time since which the path has been in trouble or not connected, across reconnections.
     bad_since: Option<Instant>,
-    announced: bool,
-    reconnections: u32,
+    has_announced_subscriptions: bool,
+    reconnection_count: u32,
 }
 
-/// All paths.
+/// The state of the paths to all other validators.
 #[derive(Debug)]
 pub struct VotePaths {
     paths: BTreeMap<PublicKey, Path>,
-    jitter: Duration,
-    restarted: Option<Instant>,
-    restarts: u32,
+    restart_jitter: Duration,
+    last_restart_at: Option<Instant>,
+    /// Restarts since the healthy paths last made a quorum.
+    consecutive_restarts: u32,
 }
 
 impl VotePaths {
-    /// `seed` makes the jitter of each node its own.
+    /// Creates the state. `seed` determines the jitter of restarts, and should differ between
+    /// nodes.
     pub fn new(seed: u64) -> Self {
         let jitter_ms = seed % (RESTART_JITTER.as_millis() as u64 + 1);
         Self {
             paths: BTreeMap::new(),
-            jitter: Duration::from_millis(jitter_ms),
-            restarted: None,
-            restarts: 0,
+            restart_jitter: Duration::from_millis(jitter_ms),
+            last_restart_at: None,
+            consecutive_restarts: 0,
         }
     }
 
     /// Evaluates the current observations, and returns the steps to perform. To be called about
     /// every half second.
     pub fn step(&mut self, now: Instant, view: &View) -> Vec<RepairStep> {
-        let is_other = |key: &PublicKey| view.others.iter().any(|seen| seen.key == *key);
-        self.paths.retain(|key, _| is_other(key));
+        let is_validator = |key: &PublicKey| view.others.iter().any(|seen| seen.key == *key);
+        self.paths.retain(|key, _| is_validator(key));
+
         let mut steps = Vec::new();
-        let (mut good, mut connected, mut in_trouble) = (0, 0, 0);
-        let mut bad_for = Vec::new();
+        let mut healthy_paths = 0;
+        let mut is_any_connected = false;
+        let mut is_any_in_trouble = false;
+        let mut bad_durations = Vec::new();
         for seen in &view.others {
-            let path = self.paths.entry(seen.key).or_insert(Path {
-                connected: None,
-                wanted: None,
-                excused: None,
-                bad_since: None,
-                announced: false,
-                reconnections: 0,
-            });
-            let trouble = path.trouble(now, seen, view);
-            let bad = trouble.is_some() || !seen.connected;
-            path.bad_since = bad.then(|| path.bad_since.or(trouble).unwrap_or(now));
-            connected += usize::from(seen.connected);
-            match trouble {
+            let path = self.paths.entry(seen.key).or_default();
+            let trouble_since = path.trouble_since(now, seen, view);
+            is_any_connected |= seen.connected;
+
+            let is_bad = trouble_since.is_some() || !seen.connected;
+            path.bad_since = is_bad.then(|| path.bad_since.or(trouble_since).unwrap_or(now));
+            if let Some(bad_since) = path.bad_since {
+                bad_durations.push(now.saturating_duration_since(bad_since));
+            }
+
+            match trouble_since {
                 Some(since) => {
-                    in_trouble += 1;
+                    is_any_in_trouble = true;
                     steps.extend(path.next_step(now, since, seen.key));
                 }
                 None if seen.connected => {
-                    good += 1;
-                    path.announced = false;
-                    path.reconnections = 0;
+                    healthy_paths += 1;
+                    path.has_announced_subscriptions = false;
+                    path.reconnection_count = 0;
                 }
                 None => {}
             }
-            bad_for.extend(
-                path.bad_since
-                    .map(|since| now.saturating_duration_since(since)),
-            );
         }
-        let out_of_reach = good + 1 < view.quorum;
-        if !out_of_reach {
-            self.restarts = 0;
+
+        // This node counts towards the quorum, too.
+        let has_quorum = healthy_paths + 1 >= view.quorum;
+        if has_quorum {
+            self.consecutive_restarts = 0;
+            return steps;
         }
-        // The quorum has been out of reach since as many paths as that takes are bad.
-        bad_for.sort_unstable_by(|a, b| b.cmp(a));
-        let spare = (view.others.len() + 1).saturating_sub(view.quorum);
-        let out_for = bad_for.get(spare).copied().unwrap_or_default();
-        let own_fault = in_trouble > 0 || connected == 0;
-        let votes = view.signed.is_some();
-        if out_of_reach && own_fault && votes && out_for >= RESTART_AFTER + self.jitter {
-            let interval = RESTART_INTERVAL
-                .saturating_mul(1 << self.restarts.saturating_sub(1).min(10))
-                .min(RESTART_INTERVAL_MAX);
-            let due = self
-                .restarted
-                .is_none_or(|at| now.saturating_duration_since(at) >= interval + self.jitter);
-            if due {
-                self.restarted = Some(now);
-                self.restarts = self.restarts.saturating_add(1);
-                return vec![RepairStep::Restart];
-            }
+
+        // The quorum was lost when one more path went bad than it tolerates.
+        bad_durations.sort_unstable_by(|a, b| b.cmp(a));
+        let tolerated_bad_paths = (view.others.len() + 1).saturating_sub(view.quorum);
+        let time_without_quorum = bad_durations
+            .get(tolerated_bad_paths)
+            .copied()
+            .unwrap_or_default();
+
+        // If some validators are merely disconnected while the others work, a restart cannot help.
+        let may_be_own_fault = is_any_in_trouble || !is_any_connected;
+        let is_voting = view.signed.is_some();
+        let has_waited_enough = time_without_quorum >= RESTART_AFTER + self.restart_jitter;
+        if may_be_own_fault && is_voting && has_waited_enough && self.may_restart(now) {
+            self.last_restart_at = Some(now);
+            self.consecutive_restarts = self.consecutive_restarts.saturating_add(1);
+            return vec![RepairStep::Restart];
         }
         steps
     }
 
-    /// Returns whether only a newer status can show that a vote did not arrive. The caller must ask for one: the status of a
-    /// peer that receives nothing does not change, and so is not pushed.
+    /// Returns whether the back-off after the last restart has passed.
+    fn may_restart(&self, now: Instant) -> bool {
+        let interval = RESTART_INTERVAL
+            .saturating_mul(1 << self.consecutive_restarts.saturating_sub(1).min(10))
+            .min(RESTART_INTERVAL_MAX);
+        self.last_restart_at
+            .is_none_or(|at| now.saturating_duration_since(at) >= interval + self.restart_jitter)
+    }
+
+    /// Returns whether only a newer status can show that a vote did not arrive. The caller must
+    /// then request statuses: the status of a peer that receives nothing does not change, and so is
+    /// not pushed.
     pub fn needs_statuses(&self, now: Instant, view: &View) -> bool {
         view.others
             .iter()
             .filter(|seen| seen.connected)
             .any(|seen| {
-                let wanted = self.paths.get(&seen.key).and_then(|path| path.wanted);
-                wanted
-                    .zip(seen.holds)
-                    .is_some_and(|((_, signed), (status_at, _))| {
-                        let due = signed + ANNOUNCE_AFTER;
-                        status_at < due && due <= now
-                    })
+                let vote = self
+                    .paths
+                    .get(&seen.key)
+                    .and_then(|path| path.unconfirmed_vote);
+                let (Some((_, signed_at)), Some((status_at, _))) = (vote, seen.holds) else {
+                    return false;
+                };
+
+                let vote_overdue_at = signed_at + ANNOUNCE_AFTER;
+                status_at < vote_overdue_at && vote_overdue_at <= now
             })
     }
 }
 
 impl Path {
-    /// Returns the time since which the connected path has been in trouble, if it is.
-    fn trouble(&mut self, now: Instant, seen: &Seen, view: &View) -> Option<Instant> {
+    /// Returns since when the path has been in trouble, or `None` if it is healthy or not
+    /// connected.
+    fn trouble_since(&mut self, now: Instant, seen: &Seen, view: &View) -> Option<Instant> {
         if !seen.connected {
-            self.connected = None;
+            self.connected_since = None;
             return None;
         }
-        let connected = *self.connected.get_or_insert(now);
-        let lacking = self.lacking(seen, view.signed);
-        let missing = self.missing(now, seen, view.quiet_since);
-        let since = [lacking, missing].into_iter().flatten().min()?;
-        Some(since.max(connected))
+        let connected_since = *self.connected_since.get_or_insert(now);
+
+        let outbound = self.own_vote_missing_since(seen, view.signed);
+        let inbound = self.peer_votes_missing_since(now, seen, view.quiet_since);
+        let since = [outbound, inbound].into_iter().flatten().min()?;
+
+        // Trouble from before the current connection does not count against it.
+        Some(since.max(connected_since))
     }
 
-    /// Returns the time since which the peer's votes are missing, or the end of the pause that began soon after that time.
-    fn missing(
+    /// Returns since when the validator's votes have been missing. If the chain went idle soon
+    /// after they went missing, only the time since the end of that pause counts.
+    fn peer_votes_missing_since(
         &mut self,
         now: Instant,
         seen: &Seen,
         quiet_since: Option<Instant>,
     ) -> Option<Instant> {
-        let since = seen.missing_since?;
+        let missing_since = seen.missing_since?;
+
         let idle_since = quiet_since.filter(|at| now.saturating_duration_since(*at) >= IDLE_AFTER);
-        if idle_since.is_some_and(|at| at.saturating_duration_since(since) < ANNOUNCE_AFTER) {
-            self.excused = Some(now);
+        let is_excused = idle_since
+            .is_some_and(|at| at.saturating_duration_since(missing_since) < ANNOUNCE_AFTER);
+        if is_excused {
+            self.last_excused_at = Some(now);
             return None;
         }
-        Some(self.excused.map_or(since, |at| at.max(since)))
+
+        Some(
+            self.last_excused_at
+                .map_or(missing_since, |at| at.max(missing_since)),
+        )
     }
 
-    /// Returns the time since which the peer has lacked a vote of this node, by its last status.
-    fn lacking(&mut self, seen: &Seen, signed: Option<(VotePosition, Instant)>) -> Option<Instant> {
-        let (Some(signed), Some((status_at, holds))) = (signed, seen.holds) else {
-            self.wanted = None;
+    /// Returns since when the validator has lacked a vote of this node, according to its last
+    /// status.
+    fn own_vote_missing_since(
+        &mut self,
+        seen: &Seen,
+        last_vote: Option<(VotePosition, Instant)>,
+    ) -> Option<Instant> {
+        let (Some(last_vote), Some((status_at, highest_received))) = (last_vote, seen.holds) else {
+            self.unconfirmed_vote = None;
             return None;
         };
-        if self.wanted.is_none_or(|(place, _)| holds >= Some(place)) {
-            self.wanted = (holds < Some(signed.0)).then_some(signed);
+
+        // Wait for one vote until the status shows it, and only then move on to the latest vote.
+        let is_confirmed = self
+            .unconfirmed_vote
+            .is_none_or(|(position, _)| highest_received >= Some(position));
+        if is_confirmed {
+            let (last_position, _) = last_vote;
+            self.unconfirmed_vote = (highest_received < Some(last_position)).then_some(last_vote);
         }
-        let (_, at) = self.wanted?;
-        // Only a status of so long after the vote shows that it did not arrive.
-        let shown = status_at.saturating_duration_since(at) >= ANNOUNCE_AFTER;
-        shown.then_some(at)
+
+        // A status from shortly after the vote proves nothing: the vote may have been on its way.
+        let (_, signed_at) = self.unconfirmed_vote?;
+        let is_vote_lost = status_at.saturating_duration_since(signed_at) >= ANNOUNCE_AFTER;
+        is_vote_lost.then_some(signed_at)
     }
 
+    /// Returns the repair that is due for a path in trouble, and records it as performed.
     fn next_step(&mut self, now: Instant, since: Instant, key: PublicKey) -> Option<RepairStep> {
-        let age = now.saturating_duration_since(since);
-        let limit = RECONNECT_AFTER
-            .saturating_mul(1 << self.reconnections.min(10))
+        let time_in_trouble = now.saturating_duration_since(since);
+        let reconnect_after = RECONNECT_AFTER
+            .saturating_mul(1 << self.reconnection_count.min(10))
             .min(RECONNECT_MAX);
-        if age >= limit {
-            self.reconnections = self.reconnections.saturating_add(1);
-            self.announced = false;
-            // Should the connection be one that is not seen to close.
-            self.connected = Some(now);
+
+        if time_in_trouble >= reconnect_after {
+            self.reconnection_count = self.reconnection_count.saturating_add(1);
+            self.has_announced_subscriptions = false;
+            // Restart the clock here, in case no later observation shows the connection as closed.
+            self.connected_since = Some(now);
             return Some(RepairStep::Reconnect(key));
         }
-        if age >= ANNOUNCE_AFTER && !self.announced {
-            self.announced = true;
+
+        if time_in_trouble >= ANNOUNCE_AFTER && !self.has_announced_subscriptions {
+            self.has_announced_subscriptions = true;
             return Some(RepairStep::Announce(key));
         }
         None

@@ -1,4 +1,5 @@
-//! `GET /blocks?from=N[&receipts=true]`: streams the frames of a [`BlockFeed`] to the registry, for a continuous backup.
+//! `GET /blocks?from=N[&receipts=true]`: streams the frames of a [`BlockFeed`] to the registry, for
+//! a continuous backup.
 //!
 //! A frame is sent even without a new block, so the reader can tell an idle chain from a dead node.
 
@@ -23,7 +24,7 @@ use super::{
     export::{Outlet, start},
 };
 
-/// Interval between frames at the head.
+/// The interval between frames once the stream has caught up with the head.
 const FRAME_INTERVAL: Duration = Duration::from_millis(500);
 /// A stream ends after this time, so that one ticket does not grant all future blocks.
 const STREAM_TTL: Duration = Duration::from_secs(600);
@@ -35,7 +36,7 @@ pub(super) struct BlocksQuery {
     receipts: bool,
 }
 
-/// Answers one request.
+/// Starts a stream of blocks in response to `GET /blocks`.
 pub(super) async fn stream(
     State(rpc): State<Arc<Rpc>>,
     Query(query): Query<BlocksQuery>,
@@ -45,28 +46,32 @@ pub(super) async fn stream(
     let connection = connection.map(|Extension(connection)| connection);
     let export = move |chain: &Chain, ticket: &SnapshotReadTicket, outlet: &Outlet| {
         let feed = BlockFeed::new(chain.clone(), Height(query.from)).with_results(query.receipts);
-        follow(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
+        send_frames(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
     };
-    let places = &rpc.exports.block_streams;
-    start(&rpc, connection.as_ref(), &headers, places, export).into_response()
+
+    let permits = &rpc.exports.block_streams;
+    start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 
 /// Sends frames until the stream expires or its reader leaves; neither is a failure.
-fn follow(
+fn send_frames(
     mut feed: BlockFeed,
-    mut cycle: DutyCycle,
+    mut duty_cycle: DutyCycle,
     outlet: &Outlet,
 ) -> Result<(), SnapshotFileError> {
     let deadline = Instant::now() + STREAM_TTL;
     while Instant::now() < deadline {
         let frame = feed.next_frame()?;
-        let sent = cycle.rest(|due| {
+
+        // Send inside `rest`, so that waiting for a slow reader does not count as work.
+        let sent = duty_cycle.rest(|due_pause| {
             outlet.send(&frame)?;
-            outlet.pause(if feed.is_at_head() {
+            let pause = if feed.is_at_head() {
                 FRAME_INTERVAL
             } else {
-                due
-            })
+                due_pause
+            };
+            outlet.pause(pause)
         });
         if sent.is_err() {
             break;

@@ -16,47 +16,51 @@ use super::{
     params::{AddressParam, Count, HashParam, Params},
 };
 
-/// Transactions in an answer where the call does not say how many.
+/// The number of transactions in a page if the call gives no limit.
 const DEFAULT_LIMIT: u64 = 25;
-/// Most transactions in an answer: each may lie in a block of its own, which has to be read.
+/// The most transactions in a page. Each may be in a different block, which has to be read.
 const MAX_LIMIT: u64 = 100;
 
-/// Checks the size of a page of transactions, which the parameter at `index` gives.
+/// Returns the requested page size, or the default. `index` is the position of the parameter that
+/// gave the size, for the error message.
 pub(super) fn page_size(size: Option<Count>, index: usize) -> Result<usize, RpcError> {
     page_size_up_to(size, index, MAX_LIMIT)
 }
 
-/// As [`page_size`], with another bound.
+/// Works like [`page_size`], with `max_size` as the upper bound.
 pub(super) fn page_size_up_to(
     size: Option<Count>,
     index: usize,
-    most: u64,
+    max_size: u64,
 ) -> Result<usize, RpcError> {
     let limit = size.map_or(DEFAULT_LIMIT, |Count(limit)| limit);
-    if !(1..=most).contains(&limit) {
+    if !(1..=max_size).contains(&limit) {
         return Err(RpcError::invalid_params(format!(
-            "invalid argument {index}: limit {limit}, expected 1 to {most}"
+            "invalid argument {index}: limit {limit}, expected 1 to {max_size}"
         )));
     }
     Ok(usize::try_from(limit).unwrap_or_default())
 }
 
-/// Reads the index by address.
+/// Looks up the transactions of an address in the address index. A position is a block height and
+/// an index within that block.
 ///
 /// # Errors
-/// When this node keeps none.
+/// When this node keeps no address index.
 pub(super) fn indexed(
     rpc: &Rpc,
     address: &Address,
-    places: Range<(Height, usize)>,
+    positions: Range<(Height, usize)>,
     order: Order,
-    most: usize,
+    max_transactions: usize,
 ) -> Result<AddressTransactions, RpcError> {
     let found = rpc
         .chain()
         .indexes()
-        .transactions_of(address, places, order, most);
-    found.map_err(RpcError::internal)?.ok_or_else(|| {
+        .transactions_of(address, positions, order, max_transactions)
+        .map_err(RpcError::internal)?;
+
+    found.ok_or_else(|| {
         let message =
             "address index: not kept by this node; ask an observer, or set ADDRESS_INDEX=true";
         RpcError::server(message.into()).because(NO_ADDRESS_INDEX)
@@ -65,49 +69,56 @@ pub(super) fn indexed(
 
 #[derive(Default, Deserialize)]
 struct Page {
-    /// The transaction after which the page begins, towards older ones.
+    /// The page holds only transactions that are older than this one.
     before: Option<HashParam>,
     limit: Option<Count>,
 }
 
-/// The parameters of a call.
+/// The parameters of `axolotl_getTransactionsByAddress`.
 pub(super) struct Request {
     address: Address,
-    before: Option<B256>,
+    before_transaction: Option<B256>,
     limit: usize,
 }
 
 impl Request {
-    /// Reads the address, and which page is wanted.
+    /// Parses the address and the requested page.
     pub(super) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
         let AddressParam(address) = params.required(0)?;
         let page: Page = params.optional_object(1)?.unwrap_or_default();
         Ok(Self {
             address,
-            before: page.before.map(|HashParam(hash)| hash),
+            before_transaction: page.before.map(|HashParam(hash)| hash),
             limit: page_size(page.limit, 1)?,
         })
     }
 
-    /// Reads the transactions.
+    /// Returns the page of transactions, newest first.
     pub(super) fn answer(&self, rpc: &RpcCall) -> Answer {
-        let before = match &self.before {
+        let end = match &self.before_transaction {
             None => (Height(u64::MAX), 0),
             Some(hash) => {
-                let place = rpc.find_transaction(hash)?;
-                let unknown =
-                    || rpc.maybe_pruned(RpcError::invalid_params(format!("no transaction {hash}")));
-                let (height, index) = place.ok_or_else(unknown)?;
+                let (height, index) = rpc.find_transaction(hash)?.ok_or_else(|| {
+                    rpc.maybe_pruned(RpcError::invalid_params(format!("no transaction {hash}")))
+                })?;
                 (Height(height), index)
             }
         };
-        let places = (Height(0), 0)..before;
-        let found = indexed(rpc, &self.address, places, Order::NewestFirst, self.limit)?;
+        let positions = (Height(0), 0)..end;
+        let found = indexed(
+            rpc,
+            &self.address,
+            positions,
+            Order::NewestFirst,
+            self.limit,
+        )?;
+
         let mut answer = rpc.answer();
         answer.push(b"{\"completeFrom\":")?;
         answer.push_json(&U64::from(found.complete_from_height.0))?;
         answer.push(b",\"transactions\":[")?;
+
         let mut is_first = true;
         for (Height(height), index) in found.heights_and_indexes {
             rpc.call_deadline.check()?;
@@ -120,6 +131,7 @@ impl Request {
             is_first = false;
             answer.push_json(&tx)?;
         }
+
         answer.push(b"]}")?;
         Ok(answer)
     }

@@ -19,33 +19,34 @@ use super::{
 /// Who made a call.
 #[derive(Clone, Default)]
 pub(super) struct Caller {
-    /// The address of the connection, and those for which it claims to forward.
+    /// The connection's address, and the addresses of the clients for which it claims to forward.
     pub(super) client: ClientPath,
-    /// The connection's subscriptions, where there can be any.
+    /// The connection's subscriptions; `None` if the connection cannot have any.
     pub(super) subscriber: Option<Subscriber>,
-    /// The request, or the one with which a WebSocket began.
+    /// The ID of the HTTP request, or of the request that opened the WebSocket.
     pub(super) request: Option<RequestId>,
-    /// The rights of its token.
+    /// The rights of the caller's token.
     pub(super) grant: Grant,
     /// Whether the request asks for short answers.
     pub(super) is_minimal: bool,
-    /// Whether the [front](crate::front) makes the call. It has checked the client's method.
+    /// Whether the [front](crate::front) makes the call. If so, the front has already checked the
+    /// client's method.
     pub(super) is_front: bool,
 }
 
-/// One call. Handlers reach the chain, the pool and the limits through it.
+/// The context of one JSON-RPC call, through which handlers reach the chain, txpool and limits.
 #[derive(Clone)]
 pub(super) struct RpcCall {
     rpc: Arc<Rpc>,
-    /// Who called.
     pub(super) caller: Caller,
-    /// Deadline of the handler: searches check it between blocks, answers while they are written,
-    /// calls of the EVM between expensive instructions.
+    /// The handler's deadline. It is checked between the blocks of a search, while an answer is
+    /// written, and between expensive EVM instructions.
     pub(super) call_deadline: CallDeadline,
-    /// Bytes of the response that earlier calls of its batch have taken. A filter must not advance beyond what is sent.
+    /// The bytes of the response that earlier calls of the same batch have used. They count against
+    /// this call's size limit, because a filter must not advance beyond what is sent.
     pub(super) batch_bytes: usize,
     /// Whether the call is on a blocking thread already, and so runs its work at once.
-    has_place: bool,
+    is_on_blocking_thread: bool,
 }
 
 impl Deref for RpcCall {
@@ -67,40 +68,41 @@ impl TimeLimit for RpcCall {
 }
 
 impl RpcCall {
-    /// A call that must end by `call_deadline`.
+    /// Creates a call that must end by `call_deadline`.
     pub(super) fn new(rpc: &Arc<Rpc>, caller: Caller, call_deadline: CallDeadline) -> Self {
         Self {
             rpc: Arc::clone(rpc),
             caller,
             call_deadline,
             batch_bytes: 0,
-            has_place: false,
+            is_on_blocking_thread: false,
         }
     }
 
-    /// Returns a call that runs within the work of this one, on its thread, for at most this long.
-    pub(super) fn nested(&self, most: Duration) -> Self {
+    /// Returns a call that runs as part of this one, on the same thread, for at most `timeout`.
+    pub(super) fn nested(&self, timeout: Duration) -> Self {
         Self {
-            has_place: true,
+            is_on_blocking_thread: true,
             ..Self::new(
                 &self.rpc,
                 self.caller.clone(),
-                self.call_deadline.within(most),
+                self.call_deadline.within(timeout),
             )
         }
     }
 
-    /// Writes a result.
+    /// Serializes a value as the call's result.
     ///
     /// # Errors
-    /// When it is too large, takes too long, or the budget for answers is in use.
+    /// When the result is too large, writing it takes too long, or the memory budget that all
+    /// answers share is used up.
     pub(super) fn json<T: serde::Serialize + ?Sized>(&self, value: &T) -> Answer {
         let mut answer = self.answer();
         answer.push_json(value)?;
         Ok(answer)
     }
 
-    /// An empty result, to be written piece by piece.
+    /// Returns an empty result, to be written piece by piece.
     pub(super) fn answer(&self) -> AnswerBuffer {
         let max_bytes = self
             .limits()
@@ -109,7 +111,7 @@ impl RpcCall {
         AnswerBuffer::result(&self.answers, max_bytes, self.call_deadline.clone())
     }
 
-    /// Memory for what a large result is made from.
+    /// Returns a growing share of the answers' memory budget, for a large result's working data.
     pub(super) fn memory(&self) -> GrowingMemory {
         GrowingMemory::new(
             &self.answers,
@@ -118,10 +120,10 @@ impl RpcCall {
         )
     }
 
-    /// Takes bytes of the budget for answers for what a result is made from.
+    /// Reserves bytes of the answers' memory budget for a result's working data.
     ///
     /// # Errors
-    /// When there are not so many left.
+    /// When the budget has too few bytes left.
     pub(super) fn reserve(&self, bytes: usize) -> Result<Reserved, RpcError> {
         self.answers.reserve(bytes)
     }
@@ -144,8 +146,8 @@ impl RpcCall {
         self.run_contained(&self.heavy, work).await
     }
 
-    /// Runs a trace on a blocking thread. Traces pause for the chain, so they have places of their own: no other call
-    /// waits behind them.
+    /// Runs a trace on a blocking thread. Traces pause to leave the CPU to the chain, so they have
+    /// their own permits, and no other call waits behind them.
     pub(super) async fn trace<F>(&self, work: F) -> Answer
     where
         F: FnOnce(&Self) -> Answer + Send + 'static,
@@ -153,10 +155,11 @@ impl RpcCall {
         self.run_contained(&self.traces, work).await
     }
 
-    /// Runs work that only reads the chain. Clients choose its code, state and header freely, so a panic fails the call alone.
+    /// Runs read-only work so that a panic fails only this call. Clients freely choose the code,
+    /// state and header that the work uses.
     pub(super) async fn run_contained<T, F>(
         &self,
-        places: &Arc<FairSemaphore>,
+        permits: &Arc<FairSemaphore>,
         work: F,
     ) -> Result<T, RpcError>
     where
@@ -164,31 +167,38 @@ impl RpcCall {
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
         let contained = |call: &Self| panics::contain(|| work(call)).map_err(RpcError::internal)?;
-        self.run(places, contained).await
+        self.run(permits, contained).await
     }
 
-    /// The permit stays with the work: a client that disconnects does not free it before the work ends,
-    /// at the next check of the deadline.
-    async fn run<T, F>(&self, places: &Arc<FairSemaphore>, work: F) -> Result<T, RpcError>
+    /// Takes one of `permits`, and runs `work` on a blocking thread.
+    ///
+    /// The permit moves to that thread. If the client disconnects, the permit is not freed until
+    /// the work ends, at its next check of the deadline.
+    async fn run<T, F>(&self, permits: &Arc<FairSemaphore>, work: F) -> Result<T, RpcError>
     where
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
-        if self.has_place {
+        if self.is_on_blocking_thread {
             return work(self);
         }
-        let place = places.take(self.caller.client).await;
-        let (call, span) = (self.clone(), tracing::Span::current());
-        // Boxed, or tokio's task code is compiled again for each method.
+
+        let permit = permits.take(self.caller.client).await;
+        let call = self.clone();
+        let span = tracing::Span::current();
+
+        // Box the closure, or tokio's task code is compiled again for each method.
         let work: Box<dyn FnOnce() -> Result<T, RpcError> + Send> = Box::new(move || {
-            // What is logged names the request.
+            // Enter the request's span, so that this thread's log lines name the request.
             let _entered = span.entered();
             call.call_deadline.check()?;
             let answer = work(&call);
-            drop(place);
+            drop(permit);
             answer
         });
-        let answer = tokio::task::spawn_blocking(work).await;
-        answer.map_err(RpcError::internal)?
+
+        tokio::task::spawn_blocking(work)
+            .await
+            .map_err(RpcError::internal)?
     }
 }

@@ -7,10 +7,10 @@ use axolotl_chain::{BlockReader, LogPosition, StoredBlock};
 use axolotl_ledger::{Receipt, Tx, block::ethereum_size, failures::Failure};
 use serde::{Serialize, Serializer};
 
-/// Approximate memory of a log without its data, bytes: [`Log`] and a list of up to four topics.
+/// The approximate memory that a log takes without its data: a [`Log`] and up to four topics.
 pub(super) const LOG_BYTES: usize = 320;
 
-/// The header of a block, without the block's size.
+/// Returns the header of a block, without the block's size.
 pub(super) fn header(stored: &StoredBlock) -> RpcHeader {
     RpcHeader {
         hash: stored.hash,
@@ -20,7 +20,7 @@ pub(super) fn header(stored: &StoredBlock) -> RpcHeader {
     }
 }
 
-/// The header of a block, with the block's size.
+/// Returns the header of a block, with the block's size.
 pub(super) fn sized_header(stored: &StoredBlock) -> RpcHeader {
     let size = ethereum_size(&stored.block.header, stored.block.raw_transactions());
     RpcHeader {
@@ -29,18 +29,19 @@ pub(super) fn sized_header(stored: &StoredBlock) -> RpcHeader {
     }
 }
 
-/// A block, with whole transactions or their hashes.
-pub(super) fn block(stored: &StoredBlock, full: bool) -> Block {
+/// Returns a block with either its full transactions or their hashes.
+pub(super) fn block(stored: &StoredBlock, has_full_transactions: bool) -> Block {
     let transactions = &stored.block.transactions;
-    let transactions = if full {
-        let whole = transactions
+    let transactions = if has_full_transactions {
+        let converted = transactions
             .iter()
             .enumerate()
             .map(|(index, tx)| mined(stored, index, tx));
-        BlockTransactions::Full(whole.collect())
+        BlockTransactions::Full(converted.collect())
     } else {
         BlockTransactions::Hashes(transactions.iter().map(|tx| tx.hash()).collect())
     };
+
     Block {
         header: sized_header(stored),
         uncles: Vec::new(),
@@ -49,12 +50,12 @@ pub(super) fn block(stored: &StoredBlock, full: bool) -> Block {
     }
 }
 
-/// A transaction of a block.
+/// Converts the transaction at `index` of a block.
 pub(super) fn mined(stored: &StoredBlock, index: usize, tx: &Tx) -> Transaction {
     mined_in(&stored.block.header, stored.hash, index, tx)
 }
 
-/// As [`mined`], given the header and the hash of the block.
+/// Works like [`mined`], given only the header and the hash of the block.
 pub(super) fn mined_in(header: &Header, hash: B256, index: usize, tx: &Tx) -> Transaction {
     let price = tx.envelope().effective_gas_price(header.base_fee_per_gas);
     Transaction {
@@ -67,7 +68,7 @@ pub(super) fn mined_in(header: &Header, hash: B256, index: usize, tx: &Tx) -> Tr
     }
 }
 
-/// A transaction that waits in the pool.
+/// Converts a transaction that waits in the txpool.
 pub(super) fn pending(tx: &Tx) -> Transaction {
     Transaction {
         inner: Recovered::new_unchecked(tx.envelope().clone(), tx.sender()),
@@ -79,7 +80,7 @@ pub(super) fn pending(tx: &Tx) -> Transaction {
     }
 }
 
-/// Transactions of the pool, made one by one while they are written.
+/// Transactions of the txpool, converted one at a time while they are serialized.
 pub(super) struct Pending<'a>(pub(super) &'a [Tx]);
 
 impl Serialize for Pending<'_> {
@@ -88,7 +89,7 @@ impl Serialize for Pending<'_> {
     }
 }
 
-/// Position of logs and receipts in the chain.
+/// The position of a transaction in the chain, which its receipt and each of its logs repeat.
 #[derive(Clone, Copy)]
 struct ChainPosition {
     block_hash: B256,
@@ -122,17 +123,18 @@ impl ChainPosition {
         }
     }
 
-    fn receipt(self, tx: &Tx, receipt: &Receipt, first_log: u64) -> TransactionReceipt {
-        let mut log_index = first_log;
+    fn receipt(self, tx: &Tx, receipt: &Receipt, first_log_index: u64) -> TransactionReceipt {
+        let mut log_index = first_log_index;
         let inner: ReceiptEnvelope<Log> = receipt.envelope().map_logs(|log| {
             let log = self.log(log_index, log);
             log_index += 1;
             log
         });
-        self.around(tx, receipt, inner)
+        self.wrap_receipt(tx, receipt, inner)
     }
 
-    fn around<T>(self, tx: &Tx, receipt: &Receipt, inner: T) -> TransactionReceipt<T> {
+    /// Adds the JSON-RPC fields to `inner`, the consensus part of a receipt.
+    fn wrap_receipt<T>(self, tx: &Tx, receipt: &Receipt, inner: T) -> TransactionReceipt<T> {
         let standard = alloy_rpc_types_eth::TransactionReceipt {
             inner,
             transaction_hash: self.transaction_hash,
@@ -169,48 +171,53 @@ pub(super) struct TransactionReceipt<T = ReceiptEnvelope<Log>> {
     revert_reason: Option<Bytes>,
 }
 
-/// The receipt of the transaction at `index`; `first_log` counts the logs of the earlier transactions of the block.
+/// Converts the receipt of the transaction at `index`. `first_log_index` is the number of logs of
+/// the block's earlier transactions.
 pub(super) fn receipt(
     block: &BlockReader,
     index: usize,
     tx: &Tx,
     receipt: &Receipt,
-    first_log: u64,
+    first_log_index: u64,
 ) -> TransactionReceipt {
-    ChainPosition::new(block.header(), block.hash(), index, tx.hash())
-        .receipt(tx, receipt, first_log)
+    ChainPosition::new(block.header(), block.hash(), index, tx.hash()).receipt(
+        tx,
+        receipt,
+        first_log_index,
+    )
 }
 
-/// All receipts of a block. They are made one by one while they are written: a block may hold some
-/// hundred thousand logs.
+/// All receipts of a block. They are converted one at a time while they are serialized, because a
+/// block may hold hundreds of thousands of logs.
 pub(super) struct Receipts<'a>(pub(super) &'a StoredBlock);
 
 impl Serialize for Receipts<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stored = self.0;
-        let mut first_log = 0;
+        let mut first_log_index = 0;
         let receipts = stored.receipts.iter().enumerate();
         serializer.collect_seq(receipts.filter_map(|(index, receipt)| {
-            let made = one_receipt(stored, index, first_log);
-            first_log += receipt.logs.len() as u64;
-            made
+            let converted = one_receipt(stored, index, first_log_index);
+            first_log_index += receipt.logs.len() as u64;
+            converted
         }))
     }
 }
 
-/// As [`receipt`], of a decoded block; `None` when there is none at `index`.
+/// Works like [`receipt`], for a decoded block. Returns `None` if there is no receipt at `index`.
 pub(super) fn one_receipt(
     stored: &StoredBlock,
     index: usize,
-    first_log: u64,
+    first_log_index: u64,
 ) -> Option<TransactionReceipt> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let place = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
-    Some(place.receipt(tx, receipt, first_log))
+    let position = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
+    Some(position.receipt(tx, receipt, first_log_index))
 }
 
-/// Adds what the block says about a transaction to the consensus part of its receipt.
+/// Adds the JSON-RPC fields of the transaction at `index` to `inner`, the consensus part of its
+/// receipt.
 pub(super) fn receipt_around<T>(
     stored: &StoredBlock,
     index: usize,
@@ -218,39 +225,41 @@ pub(super) fn receipt_around<T>(
 ) -> Option<TransactionReceipt<T>> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let place = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
-    Some(place.around(tx, receipt, inner))
+    let position = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
+    Some(position.wrap_receipt(tx, receipt, inner))
 }
 
-/// One log of a block.
-pub(super) fn log(block: &BlockReader, at: LogPosition, log: &alloy_primitives::Log) -> Log {
+/// Converts one log of a block.
+pub(super) fn log(block: &BlockReader, position: LogPosition, log: &alloy_primitives::Log) -> Log {
     ChainPosition::new(
         block.header(),
         block.hash(),
-        at.transaction_index,
-        at.transaction_hash,
+        position.transaction_index,
+        position.transaction_hash,
     )
-    .log(at.log_index, log.clone())
+    .log(position.log_index, log.clone())
 }
 
-/// The logs of a block that `wanted` picks, in order.
+/// Returns the logs of a block that `is_wanted` accepts, in order.
 pub(super) fn logs<'a>(
     stored: &'a StoredBlock,
-    wanted: impl Fn(&alloy_primitives::Log) -> bool + 'a,
+    is_wanted: impl Fn(&alloy_primitives::Log) -> bool + 'a,
 ) -> impl Iterator<Item = Log> + 'a {
     let header = &stored.block.header;
-    let places = stored
+    let positions = stored
         .block
         .transactions
         .iter()
         .enumerate()
         .map(|(index, tx)| ChainPosition::new(header, stored.hash, index, tx.hash()));
-    places
+
+    // Number the logs before filtering them, because a log's index counts all logs of the block.
+    positions
         .zip(stored.receipts.iter())
-        .flat_map(|(place, receipt): (ChainPosition, &Receipt)| {
-            receipt.logs.iter().map(move |log| (place, log))
+        .flat_map(|(position, receipt): (ChainPosition, &Receipt)| {
+            receipt.logs.iter().map(move |log| (position, log))
         })
         .zip(0_u64..)
-        .filter(move |((_, log), _)| wanted(log))
-        .map(|((place, log), log_index)| place.log(log_index, log.clone()))
+        .filter(move |((_, log), _)| is_wanted(log))
+        .map(|((position, log), log_index)| position.log(log_index, log.clone()))
 }

@@ -1,8 +1,13 @@
-//! The table of methods.
+//! Routes each JSON-RPC method to its handler.
 //!
-//! Cheap reads are answered at once, short receipts of the newest blocks among them. Transactions are admitted in
-//! groups (`groups`). What reads blocks runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
-//! traces on the fewest (`trace`).
+//! Where a handler runs depends on its cost:
+//!
+//! - Cheap reads, including short receipts of the newest blocks, are answered at once.
+//! - Transactions are admitted in groups (`groups`).
+//! - Reads of blocks run on blocking threads (`read`).
+//! - EVM calls and log searches run on fewer blocking threads (`heavy`).
+//! - Traces run on the fewest (`trace`).
+//!
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
 use alloy_primitives::{B256, U64, U256};
@@ -32,22 +37,24 @@ use super::{
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     routing(method).ok_or_else(|| envelope::unknown_method(method))?;
     let _memory = rpc.params.reserve(rpc.caller.client, params).await?;
+
     if let Some(forwarder) = &rpc.forwarder
         && let Some(answer) = Box::pin(forwarder.relay(rpc, method, params)).await
     {
         return answer;
     }
+
     match method.split_once('_') {
-        Some(("eth", _)) => eth(rpc, method, params).await,
-        Some(("debug" | "trace", _)) => traced(rpc, method, params).await,
-        Some(("ots" | "erigon", _)) => explored(rpc, method, params).await,
-        _ => node(rpc, method, params).await,
+        Some(("eth", _)) => eth_method(rpc, method, params).await,
+        Some(("debug" | "trace", _)) => debug_or_trace_method(rpc, method, params).await,
+        Some(("ots" | "erigon", _)) => otterscan_method(rpc, method, params).await,
+        _ => node_method(rpc, method, params).await,
     }
 }
 
-/// The methods without parameters.
-async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
-    let answer: fn(&RpcCall) -> Answer = match method {
+/// Answers the methods that take no parameters. Every namespace falls back to this function.
+async fn parameterless_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+    let handler: fn(&RpcCall) -> Answer = match method {
         "web3_clientVersion" => own::client_version,
         "net_version" => |rpc| rpc.json(&rpc.chain().spec().chain_id().to_string()),
         "net_listening" => |rpc| rpc.json(&true),
@@ -57,8 +64,8 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "axolotl_getMembership" => own::membership,
         "ots_getApiLevel" => |rpc| rpc.json(&otterscan::API_LEVEL),
         "txpool_status" => pool::status,
-        "txpool_content" => |rpc| pool::content(rpc, pool::Form::Whole),
-        "txpool_inspect" => |rpc| pool::content(rpc, pool::Form::Line),
+        "txpool_content" => |rpc| pool::content(rpc, pool::TransactionFormat::Full),
+        "txpool_inspect" => |rpc| pool::content(rpc, pool::TransactionFormat::Summary),
 
         "eth_chainId" => |rpc| rpc.json(&U64::from(rpc.chain().spec().chain_id())),
         "eth_blockNumber" => |rpc| rpc.json(&U64::from(rpc.head_height())),
@@ -78,15 +85,18 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         _ => return Err(envelope::unknown_method(method)),
     };
     params.at_most(0)?;
+
+    // Methods that read recent blocks or the whole txpool need a blocking thread.
     match method {
         "eth_gasPrice" | "eth_maxPriorityFeePerGas" | "txpool_content" | "txpool_inspect" => {
-            rpc.read(answer).await
+            rpc.read(handler).await
         }
-        _ => answer(rpc),
+        _ => handler(rpc),
     }
 }
 
-async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+/// Answers the methods of the remaining namespaces, such as `axolotl`, `txpool` and `web3`.
+async fn node_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     match method {
         "web3_sha3" => own::sha3(rpc, params),
         "axolotl_status" => {
@@ -142,11 +152,12 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             let hash = one_hash(params)?;
             rpc.read(move |rpc| pool::waiting(rpc, &hash)).await
         }
-        _ => plain(rpc, method, params).await,
+        _ => parameterless_method(rpc, method, params).await,
     }
 }
 
-async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+/// Answers the `eth` methods.
+async fn eth_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     let filter = |call| {
         rpc.filters
             .answer(rpc, rpc.caller.client.address(), call, params)
@@ -185,8 +196,8 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "eth_fillTransaction" => {
             let call = calls::Call::read(rpc, params, 1)?;
-            let waiting = call.pending_nonce(rpc).await?;
-            rpc.heavy(move |rpc| call.fill(rpc, waiting)).await
+            let pending_nonce = call.pending_nonce(rpc).await?;
+            rpc.heavy(move |rpc| call.fill(rpc, pending_nonce)).await
         }
         "eth_simulateV1" => {
             let request = simulate::Request::read(params)?;
@@ -204,7 +215,7 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "eth_getRawTransactionByHash" => raw_transaction(rpc, params).await,
         "eth_getTransactionReceipt" => {
             let hash = one_hash(params)?;
-            match blocks::receipt_at_hand(rpc, &hash)? {
+            match blocks::cached_receipt(rpc, &hash)? {
                 Some(answer) => Ok(answer),
                 None => rpc.read(move |rpc| blocks::receipt(rpc, &hash)).await,
             }
@@ -222,12 +233,12 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "eth_getFilterLogs" => filter(FilterCall::AllLogs).await,
         "eth_subscribe" => rpc.subscriptions.subscribe(rpc, subscriber, params).await,
         "eth_unsubscribe" => unsubscribe(rpc, subscriber, params),
-        _ => of_block(rpc, method, params).await,
+        _ => block_method(rpc, method, params).await,
     }
 }
 
-/// The methods that name a block by number or by hash.
-async fn of_block(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+/// Answers the `eth` methods that name a block by number or by hash.
+async fn block_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     let block = || match method {
         "eth_getBlockReceipts" => params.required(0),
         name if name.contains("Hash") => blocks::by_hash(params, 0),
@@ -236,8 +247,10 @@ async fn of_block(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     match method {
         "eth_getBlockByNumber" | "eth_getBlockByHash" => {
             params.at_most(2)?;
-            let (block, full) = (block()?, params.optional(1)?.unwrap_or(false));
-            rpc.read(move |rpc| blocks::block(rpc, block, full)).await
+            let block = block()?;
+            let has_full_transactions = params.optional(1)?.unwrap_or(false);
+            rpc.read(move |rpc| blocks::block(rpc, block, has_full_transactions))
+                .await
         }
         "eth_getHeaderByNumber" | "eth_getHeaderByHash" => {
             params.at_most(1)?;
@@ -261,28 +274,32 @@ async fn of_block(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "eth_getUncleByBlockNumberAndIndex" | "eth_getUncleByBlockHashAndIndex" => {
             params.at_most(2)?;
-            let _: (_, Quantity) = (block()?, params.required(1)?);
+            // There are no uncles, so the parameters are only validated.
+            let _block = block()?;
+            let _index: Quantity = params.required(1)?;
             rpc.json(&None::<U256>)
         }
         "eth_getTransactionByBlockNumberAndIndex" | "eth_getTransactionByBlockHashAndIndex" => {
             params.at_most(2)?;
-            let (block, index): (_, Quantity) = (block()?, params.required(1)?);
+            let block = block()?;
+            let index: Quantity = params.required(1)?;
             rpc.read(move |rpc| blocks::transaction_at(rpc, block, index))
                 .await
         }
         "eth_getRawTransactionByBlockNumberAndIndex"
         | "eth_getRawTransactionByBlockHashAndIndex" => {
             params.at_most(2)?;
-            let (block, index): (_, Quantity) = (block()?, params.required(1)?);
+            let block = block()?;
+            let index: Quantity = params.required(1)?;
             rpc.read(move |rpc| blocks::raw_transaction_at(rpc, block, index))
                 .await
         }
-        _ => plain(rpc, method, params).await,
+        _ => parameterless_method(rpc, method, params).await,
     }
 }
 
-/// What lies in blocks and state, and how transactions ran.
-async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+/// Answers the `debug` and `trace` methods.
+async fn debug_or_trace_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     match method {
         "debug_getRawHeader" => {
             let block = one_block(params)?;
@@ -308,8 +325,8 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
 
         "debug_traceTransaction" => {
             params.at_most(2)?;
-            let (HashParam(hash), options) =
-                (params.required(0)?, traces::Options::read(params, 1)?);
+            let HashParam(hash) = params.required(0)?;
+            let options = traces::Options::read(params, 1)?;
             rpc.trace(move |rpc| traces::transaction(rpc, &hash, &options))
                 .await
         }
@@ -341,13 +358,15 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "trace_replayBlockTransactions" => {
             params.at_most(2)?;
-            let (block, types) = (params.required(0)?, replay::TraceTypes::read(params)?);
+            let block = params.required(0)?;
+            let types = replay::TraceTypes::read(params)?;
             rpc.trace(move |rpc| replay::block(rpc, block, &types))
                 .await
         }
         "trace_replayTransaction" => {
             params.at_most(2)?;
-            let (HashParam(hash), types) = (params.required(0)?, replay::TraceTypes::read(params)?);
+            let HashParam(hash) = params.required(0)?;
+            let types = replay::TraceTypes::read(params)?;
             rpc.trace(move |rpc| replay::transaction(rpc, &hash, &types))
                 .await
         }
@@ -355,12 +374,12 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             let filter = flat::Filter::read(params)?;
             rpc.trace(move |rpc| filter.answer(rpc)).await
         }
-        _ => plain(rpc, method, params).await,
+        _ => parameterless_method(rpc, method, params).await,
     }
 }
 
-/// Otterscan's API.
-async fn explored(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+/// Answers the `ots` and `erigon` methods, which the block explorer Otterscan uses.
+async fn otterscan_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     match method {
         "erigon_getHeaderByNumber" => {
             params.at_most(1)?;
@@ -392,7 +411,8 @@ async fn explored(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
         "ots_getTransactionBySenderAndNonce" => {
             params.at_most(2)?;
-            let (AddressParam(sender), Count(nonce)) = (params.required(0)?, params.required(1)?);
+            let AddressParam(sender) = params.required(0)?;
+            let Count(nonce) = params.required(1)?;
             rpc.heavy(move |rpc| rpc.json(&origins::sent(rpc, sender, nonce)?))
                 .await
         }
@@ -418,7 +438,7 @@ async fn explored(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             rpc.trace(move |rpc| otterscan::calls::revert_data(rpc, &hash))
                 .await
         }
-        _ => plain(rpc, method, params).await,
+        _ => parameterless_method(rpc, method, params).await,
     }
 }
 
@@ -426,14 +446,14 @@ async fn raw_transaction(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     blocks::raw_transaction(rpc, one_hash(params)?).await
 }
 
-/// The hash that is the only parameter.
+/// Parses the parameters of a method that takes only a hash.
 fn one_hash(params: &Params<'_>) -> Result<B256, RpcError> {
     params.at_most(1)?;
     let HashParam(hash) = params.required(0)?;
     Ok(hash)
 }
 
-/// The block that is the only parameter.
+/// Parses the parameters of a method that takes only a block.
 fn one_block(params: &Params<'_>) -> Result<BlockParam, RpcError> {
     params.at_most(1)?;
     params.required(0)

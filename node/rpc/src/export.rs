@@ -1,7 +1,8 @@
-//! What the routes for backups share: tickets, and a response that a thread of its own writes.
+//! The parts that the backup routes share: tickets, and a response that a dedicated thread writes.
 //!
-//! The caller shows a ticket that the authority signed for this node; the tokens of JSON-RPC clients grant nothing here. A failed
-//! export breaks off its response, which no reader takes for a whole one.
+//! The caller presents a ticket that the authority signed for this node; the tokens of JSON-RPC
+//! clients grant nothing here. A failed export aborts its response, so that no reader mistakes it
+//! for a complete one.
 
 use std::{
     collections::BTreeSet,
@@ -32,16 +33,18 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::Rpc;
 
-/// Largest chunk of the response.
+/// The largest chunk of the response.
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
-/// Chunks that wait for the connection; then the export waits.
+/// The most chunks that are queued for the connection. A full queue blocks the export.
 const QUEUED_CHUNKS: usize = 4;
-/// Block streams at a time: two archives, each with a stream whose reader vanished unnoticed. More are refused.
+/// The most concurrent block streams; more are refused. It allows for two archives, each with a
+/// live stream and a stale one whose reader vanished unnoticed.
 pub(super) const MAX_BLOCK_STREAMS: usize = 4;
-/// Used tickets that are remembered, far more than can overtake each other. A ticket older than all of them is refused.
+/// How many used tickets are remembered: far more than can arrive out of order. A ticket that is
+/// older than all of them is refused.
 const REMEMBERED_TICKETS: usize = 64;
 
-/// Why a node exports nothing.
+/// Why a node refuses an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ExportRefusal {
     #[error("it needs a ticket from the authority of its chain; use `axolotl backup`")]
@@ -74,13 +77,13 @@ impl IntoResponse for ExportRefusal {
     }
 }
 
-/// What the exports of one node share.
+/// The state that all exports of a node share: their permits, and the used tickets.
 #[derive(Debug)]
 pub(super) struct Exports {
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) block_streams: Arc<Semaphore>,
-    /// Times of the newest tickets that were accepted.
-    used_ms: Mutex<BTreeSet<u64>>,
+    /// The issue times of the newest tickets that were accepted.
+    used_tickets_issued_ms: Mutex<BTreeSet<u64>>,
 }
 
 impl Exports {
@@ -88,23 +91,34 @@ impl Exports {
         Self {
             snapshots: Arc::new(Semaphore::new(1)),
             block_streams: Arc::new(Semaphore::new(MAX_BLOCK_STREAMS)),
-            used_ms: Mutex::default(),
+            used_tickets_issued_ms: Mutex::default(),
         }
     }
 
-    /// Uses up the ticket of this time; returns whether it was unused. Concurrent requests arrive in any order.
+    /// Marks the ticket that was issued at `issued_ms` as used, and returns whether it was unused.
+    /// The latest time alone would not tell, because concurrent requests arrive in any order.
     pub(super) fn use_ticket(&self, issued_ms: u64) -> bool {
-        let mut used = self.used_ms.lock();
-        used.insert(issued_ms)
-            && (used.len() <= REMEMBERED_TICKETS || used.pop_first() != Some(issued_ms))
+        let mut used = self.used_tickets_issued_ms.lock();
+        if !used.insert(issued_ms) {
+            return false;
+        }
+        if used.len() <= REMEMBERED_TICKETS {
+            return true;
+        }
+
+        // Forget the oldest ticket. If that is the given one, refuse it: it may have been used and
+        // forgotten before.
+        used.pop_first() != Some(issued_ms)
     }
 }
 
 /// Returns the ticket of a request, if it is valid, and uses it up.
 fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRefusal> {
     let node = &rpc.context.node;
-    let shown = headers.get(SNAPSHOT_TICKET_HEADER);
-    let ticket = shown.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
+    let ticket = headers
+        .get(SNAPSHOT_TICKET_HEADER)
+        .and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
+
     let is_valid = |ticket: &SnapshotReadTicket| {
         ticket.genesis_hash == rpc.chain().spec().chain.genesis_hash
             && node
@@ -113,6 +127,7 @@ fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRe
             && ticket.readable_node_key == node.status().public_key
     };
     let ticket = ticket.filter(is_valid).ok_or(ExportRefusal::NoTicket)?;
+
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = now.unwrap_or_default().as_millis() as u64;
     let is_fresh = ticket.issued_ms.abs_diff(now_ms) <= MAX_CLOCK_SKEW_MS
@@ -120,12 +135,12 @@ fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRe
     is_fresh.then_some(ticket).ok_or(ExportRefusal::StaleTicket)
 }
 
-/// Redeems the ticket, takes one of `places`, and returns the response that `export` writes.
+/// Redeems the ticket, takes one of `permits`, and returns the response that `export` writes.
 pub(super) fn start(
     rpc: &Rpc,
     connection: Option<&Connection>,
     headers: &HeaderMap,
-    places: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
     export: impl FnOnce(&Chain, &SnapshotReadTicket, &Outlet) -> Result<(), SnapshotFileError>
     + Send
     + 'static,
@@ -140,26 +155,34 @@ pub(super) fn start(
     if chain.lacks_state() || chain.head().height() == chain.origin().height() {
         return Err(ExportRefusal::NoState);
     }
-    let place = Arc::clone(places).try_acquire_owned();
-    let place = place.map_err(|_| ExportRefusal::Busy)?;
-    let (chunks, mut queued) = mpsc::channel(QUEUED_CHUNKS);
-    let (responding, response) = sync_channel(0);
-    let outlet = Outlet { chunks, response };
+    let permit = Arc::clone(permits)
+        .try_acquire_owned()
+        .map_err(|_| ExportRefusal::Busy)?;
+
+    let (chunks, mut queued_chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let (response_guard, response_dropped) = sync_channel(0);
+    let outlet = Outlet {
+        chunks,
+        response_dropped,
+    };
     let spawned = thread::Builder::new().name("backup".into()).spawn(move || {
         let outcome = export(&chain, &ticket, &outlet);
-        // Free before the response ends: the next request may follow at once.
-        drop(place);
+        // Free the permit before the response ends, because the next request may follow at once.
+        drop(permit);
         if let Err(error) = outcome {
             tracing::warn!(%error, "a backup was not served to its end");
-            // Its reader may be gone.
+            // Abort the response. Sending fails if the reader is gone already, which is fine.
             let _ = outlet.chunks.blocking_send(Err(ErrorKind::Other.into()));
         }
     });
     spawned.map_err(|_| ExportRefusal::Busy)?;
-    let held = (responding, connection.map(Connection::busy));
+
+    // The body owns both guards. While it exists, the connection counts as busy. Once it is
+    // dropped, the exporting thread wakes from any pause.
+    let guards = (response_guard, connection.map(Connection::busy));
     let chunks = stream::poll_fn(move |context| {
-        let _held = &held;
-        queued.poll_recv(context)
+        let _guards = &guards;
+        queued_chunks.poll_recv(context)
     });
     let body = Body::from_stream(chunks.take_until(rpc.closing.clone().cancelled_owned()));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
@@ -169,21 +192,22 @@ pub(super) fn start(
 pub(super) struct Outlet {
     chunks: mpsc::Sender<io::Result<Bytes>>,
     /// Disconnects when the response is dropped.
-    response: Receiver<()>,
+    response_dropped: Receiver<()>,
 }
 
 impl Outlet {
     /// Queues bytes for the connection; fails as soon as the reader is gone.
     pub(super) fn send(&self, bytes: &[u8]) -> io::Result<()> {
         bytes.chunks(CHUNK_BYTES).try_for_each(|chunk| {
-            let sent = self.chunks.blocking_send(Ok(Bytes::copy_from_slice(chunk)));
-            sent.map_err(|_| io::Error::from(ErrorKind::BrokenPipe))
+            self.chunks
+                .blocking_send(Ok(Bytes::copy_from_slice(chunk)))
+                .map_err(|_| io::Error::from(ErrorKind::BrokenPipe))
         })
     }
 
-    /// Waits for some time; fails as soon as the reader is gone.
-    pub(super) fn pause(&self, time: Duration) -> io::Result<()> {
-        match self.response.recv_timeout(time) {
+    /// Waits for `duration`; fails as soon as the reader is gone.
+    pub(super) fn pause(&self, duration: Duration) -> io::Result<()> {
+        match self.response_dropped.recv_timeout(duration) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
             _ => Err(ErrorKind::BrokenPipe.into()),
         }

@@ -1,6 +1,8 @@
-//! Places for work that waits for a processor: each address in turn, so that a client with a thousand calls waits
-//! behind itself, and others do not wait behind it. The clients that an address forwards for
-//! take turns within its turn.
+//! A semaphore that serves waiting calls round-robin by client address.
+//!
+//! A client with a thousand calls therefore waits behind its own calls, and does not hold up other
+//! clients. If an address forwards calls for several clients, as a gateway does, those clients
+//! share the turns of that address, again round-robin.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,120 +15,131 @@ use axolotl_shares::ClientPath;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// A fixed number of places.
+/// A fixed number of permits, handed out to each client address in turn.
 #[derive(Debug)]
-pub(super) struct FairSemaphore(Mutex<Waiting>);
+pub(super) struct FairSemaphore(Mutex<SemaphoreState>);
 
-/// Calls that wait. There are never more than open connections, each of which has one call at a time.
 #[derive(Debug)]
-struct Waiting {
-    free: usize,
-    calls: Turns,
+struct SemaphoreState {
+    free_permits: usize,
+    /// Bounded by the number of open connections, because each has one call at a time.
+    waiting_calls: RoundRobinQueue,
 }
 
-/// The waiting calls of one address, and of the clients that it forwards for. An entry exists only
-/// while it has a call.
+/// The waiting calls of one address, and of the clients that it forwards for.
 #[derive(Debug, Default)]
-struct Turns {
-    own: VecDeque<oneshot::Sender<FairPermit>>,
-    clients: BTreeMap<IpAddr, Turns>,
-    /// The client that had the last turn; `None` if the address itself had it.
-    last: Option<IpAddr>,
+struct RoundRobinQueue {
+    own_calls: VecDeque<oneshot::Sender<FairPermit>>,
+    /// A client has an entry only while it has a waiting call.
+    client_queues: BTreeMap<IpAddr, RoundRobinQueue>,
+    /// `None` if the address itself had the last turn.
+    last_served_client: Option<IpAddr>,
 }
 
-impl Turns {
+impl RoundRobinQueue {
     fn push(&mut self, hops: &[IpAddr], call: oneshot::Sender<FairPermit>) {
         match hops.split_first() {
-            Some((client, farther)) => self.clients.entry(*client).or_default().push(farther, call),
-            None => self.own.push_back(call),
+            Some((client, remaining_hops)) => {
+                let queue = self.client_queues.entry(*client).or_default();
+                queue.push(remaining_hops, call);
+            }
+            None => self.own_calls.push_back(call),
         }
     }
 
-    /// Takes the next call: that of the client after the last, and an own one after each round.
-    fn next(&mut self) -> Option<oneshot::Sender<FairPermit>> {
-        let after_last = self.last.map_or(Unbounded, Excluded);
-        let later = self.clients.range((after_last, Unbounded)).next();
-        if later.is_none() && !self.own.is_empty() {
-            self.last = None;
-            return self.own.pop_front();
+    /// Removes the call whose turn it is. Clients are served in the order of their addresses, and
+    /// each pass over them is followed by one of the address's own calls.
+    fn pop(&mut self) -> Option<oneshot::Sender<FairPermit>> {
+        let after_last = self.last_served_client.map_or(Unbounded, Excluded);
+        let next_in_pass = self.client_queues.range((after_last, Unbounded)).next();
+        if next_in_pass.is_none() && !self.own_calls.is_empty() {
+            self.last_served_client = None;
+            return self.own_calls.pop_front();
         }
 
-        let (&client, _) = later.or_else(|| self.clients.first_key_value())?;
-        self.last = Some(client);
+        let (&client, _) = next_in_pass.or_else(|| self.client_queues.first_key_value())?;
+        self.last_served_client = Some(client);
 
-        let turns = self.clients.get_mut(&client)?;
-        let call = turns.next();
-        if turns.own.is_empty() && turns.clients.is_empty() {
-            self.clients.remove(&client);
+        let queue = self.client_queues.get_mut(&client)?;
+        let call = queue.pop();
+        if queue.own_calls.is_empty() && queue.client_queues.is_empty() {
+            self.client_queues.remove(&client);
         }
         call
     }
 }
 
 impl FairSemaphore {
-    /// Returns so many places.
-    pub(super) fn new(free: usize) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Waiting {
-            free,
-            calls: Turns::default(),
+    /// Creates a semaphore with the given number of permits.
+    pub(super) fn new(permits: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(SemaphoreState {
+            free_permits: permits,
+            waiting_calls: RoundRobinQueue::default(),
         })))
     }
 
-    /// Waits for a place.
+    /// Waits for a permit.
     pub(super) async fn take(self: &Arc<Self>, client: ClientPath) -> FairPermit {
-        let given = {
-            let mut waiting = self.0.lock();
-            if waiting.free > 0 {
-                waiting.free -= 1;
-                waiting.calls.last = client.address();
+        let receiver = {
+            let mut state = self.0.lock();
+            if state.free_permits > 0 {
+                state.free_permits -= 1;
+                state.waiting_calls.last_served_client = client.address();
                 return FairPermit(Some(Arc::clone(self)));
             }
-            let (sender, given) = oneshot::channel();
-            waiting.calls.push(client.hops(), sender);
-            given
+
+            let (sender, receiver) = oneshot::channel();
+            state.waiting_calls.push(client.hops(), sender);
+            receiver
         };
-        given
+
+        receiver
             .await
             .expect("a call that waits is kept until it gets a place")
     }
 
-    /// Takes at most so many places that are free. There are none while a call waits.
-    pub(super) fn take_free(self: &Arc<Self>, most: usize) -> Vec<FairPermit> {
-        let mut waiting = self.0.lock();
-        let count = waiting.free.min(most);
-        waiting.free -= count;
+    /// Takes up to `max_permits` free permits without waiting. No permit is free while a call
+    /// waits, so this overtakes nobody.
+    pub(super) fn take_free(self: &Arc<Self>, max_permits: usize) -> Vec<FairPermit> {
+        let mut state = self.0.lock();
+        let count = state.free_permits.min(max_permits);
+        state.free_permits -= count;
+
         (0..count)
             .map(|_| FairPermit(Some(Arc::clone(self))))
             .collect()
     }
 
-    /// Gives a place to the next call that still waits for it.
-    fn pass_on(self: Arc<Self>) {
+    /// Hands a released permit to the next call that still waits, or frees it if there is none.
+    fn release_permit(self: Arc<Self>) {
         loop {
-            let next = {
-                let mut waiting = self.0.lock();
-                let next = waiting.calls.next();
-                waiting.free += usize::from(next.is_none());
-                next
+            let next_call = {
+                let mut state = self.0.lock();
+                let Some(call) = state.waiting_calls.pop() else {
+                    state.free_permits += 1;
+                    return;
+                };
+                call
             };
-            let Some(next) = next else { return };
-            match next.send(FairPermit(Some(Arc::clone(&self)))) {
+
+            match next_call.send(FairPermit(Some(Arc::clone(&self)))) {
                 Ok(()) => return,
-                // Its client is gone.
-                Err(mut place) => place.0 = None,
+                // The call's client is gone. Empty the returned permit, so that dropping it does
+                // not release it a second time, and try the next call.
+                Err(mut permit) => permit.0 = None,
             }
         }
     }
 }
 
-/// A place, passed on when it is dropped.
+/// A permit of a [`FairSemaphore`], which is released when it is dropped.
 #[derive(Debug)]
 pub(super) struct FairPermit(Option<Arc<FairSemaphore>>);
 
 impl Drop for FairPermit {
     fn drop(&mut self) {
-        if let Some(places) = self.0.take() {
-            places.pass_on();
+        if let Some(semaphore) = self.0.take() {
+            semaphore.release_permit();
         }
     }
 }

@@ -1,6 +1,8 @@
-//! A follower has no pool, so transactions and questions about pending ones go to its upstream.
+//! Forwards transactions, and queries about pending transactions, to a follower's upstream, because
+//! a follower has no txpool of its own.
 //!
-//! Nothing proves those answers. An upstream can never claim that a transaction is in a block, though: only this node's chain says so.
+//! The upstream's answers cannot be verified. Its claim that a transaction is in a block is never
+//! passed on, though: only this node's own chain can establish that.
 
 pub(crate) mod pending;
 
@@ -23,14 +25,14 @@ use tokio::sync::broadcast::Receiver;
 use self::pending::{PendingFeed, decoded};
 use super::{Answer, Rpc, RpcError, call::RpcCall, http::SEND, params::Params};
 
-/// Largest answer with a hash, a nonce or an error.
-const SMALL_BYTES: usize = 4 << 10;
-/// The same with one transaction.
-const TRANSACTION_BYTES: usize = 4 << 20;
-/// The same with a part of the pool.
+/// The size limit of an answer with a hash, a nonce or an error.
+const MAX_SMALL_ANSWER_BYTES: usize = 4 << 10;
+/// The size limit of an answer with one transaction.
+const MAX_TRANSACTION_ANSWER_BYTES: usize = 4 << 20;
+/// The size limit of an answer that lists a part of the txpool.
 pub const MAX_FORWARDED_BYTES: usize = 32 << 20;
-/// Forwarded transactions that are remembered: more than a pool holds.
-const MAX_SENT: usize = 32_768;
+/// How many hashes of forwarded transactions are remembered. This is more than a txpool holds.
+const MAX_REMEMBERED_HASHES: usize = 32_768;
 
 /// Calls of one method for an upstream.
 #[derive(Clone, Debug)]
@@ -39,9 +41,10 @@ pub struct Forwarded<'a> {
     pub method: &'a str,
     /// The parameters of each call.
     pub params: Vec<Value>,
-    /// The client, who has a part of this follower's share of the upstream's pool.
+    /// The client that made the calls. The upstream divides this follower's share of its txpool
+    /// among the follower's clients.
     pub client: Option<ClientPath>,
-    /// Largest response, at most [`MAX_FORWARDED_BYTES`].
+    /// The size limit of the response, at most [`MAX_FORWARDED_BYTES`].
     pub max_bytes: usize,
 }
 
@@ -55,8 +58,8 @@ pub trait Upstream: Send + Sync {
     -> BoxFuture<'a, Result<Vec<Relayed>, RpcError>>;
 }
 
-/// Makes one call, and reads its result.
-async fn ask<T: DeserializeOwned>(
+/// Makes one call at the upstream, and parses its result.
+async fn call_upstream<T: DeserializeOwned>(
     upstream: &dyn Upstream,
     method: &str,
     params: Value,
@@ -72,49 +75,50 @@ async fn ask<T: DeserializeOwned>(
         .forward(calls)
         .await?
         .pop()
-        .ok_or_else(malformed)??;
-    serde_json::from_str(result.get()).map_err(|_| malformed())
+        .ok_or_else(malformed_response)??;
+    serde_json::from_str(result.get()).map_err(|_| malformed_response())
 }
 
-fn malformed() -> RpcError {
+fn malformed_response() -> RpcError {
     RpcError::server("the upstream's response is malformed".into())
 }
 
-/// The hashes that were forwarded last.
+/// The hashes of the most recently forwarded transactions.
 #[derive(Default)]
-struct Sent {
+struct ForwardedHashes {
     hashes: HashSet<B256>,
-    order: VecDeque<B256>,
+    oldest_first: VecDeque<B256>,
 }
 
-/// What stands in for the pool on a follower.
+/// Stands in for the txpool on a follower.
 pub(super) struct Forwarder {
     upstream: Arc<dyn Upstream>,
-    pending: Arc<PendingFeed>,
-    sent: Mutex<Sent>,
+    pending_feed: Arc<PendingFeed>,
+    recently_sent: Mutex<ForwardedHashes>,
 }
 
 impl Forwarder {
     pub(super) fn new(upstream: Arc<dyn Upstream>, txpool: axolotl_txpool::TxPool) -> Self {
         Self {
-            pending: PendingFeed::new(Arc::clone(&upstream), txpool),
+            pending_feed: PendingFeed::new(Arc::clone(&upstream), txpool),
             upstream,
-            sent: Mutex::default(),
+            recently_sent: Mutex::default(),
         }
     }
 
     /// Returns whether an upstream recently accepted this transaction from here.
     pub(super) fn has_sent(&self, hash: &B256) -> bool {
-        self.sent.lock().hashes.contains(hash)
+        self.recently_sent.lock().hashes.contains(hash)
     }
 
-    fn note_sent(&self, hash: B256) {
-        let mut sent = self.sent.lock();
+    fn remember_sent(&self, hash: B256) {
+        let mut sent = self.recently_sent.lock();
         if sent.hashes.insert(hash) {
-            sent.order.push_back(hash);
+            sent.oldest_first.push_back(hash);
         }
-        if sent.order.len() > MAX_SENT
-            && let Some(oldest) = sent.order.pop_front()
+
+        if sent.oldest_first.len() > MAX_REMEMBERED_HASHES
+            && let Some(oldest) = sent.oldest_first.pop_front()
         {
             sent.hashes.remove(&oldest);
         }
@@ -130,41 +134,45 @@ impl Forwarder {
             method: SEND,
             params: raws.iter().map(|raw| json!([raw])).collect(),
             client: rpc.caller.client.known(),
-            max_bytes: SMALL_BYTES * (raws.len() + 1),
+            max_bytes: MAX_SMALL_ANSWER_BYTES * (raws.len() + 1),
         };
         let verdicts = self.upstream.forward(calls).await?;
-        let hash = |(raw, verdict): (&Bytes, Relayed)| {
+
+        let hash_if_accepted = |(raw, verdict): (&Bytes, Relayed)| {
             let hash = keccak256(raw);
-            verdict.map(|_| self.note_sent(hash))?;
+            verdict.map(|_| self.remember_sent(hash))?;
             Ok(hash)
         };
-        Ok(raws.iter().zip(verdicts).map(hash).collect())
+        Ok(raws.iter().zip(verdicts).map(hash_if_accepted).collect())
     }
 
-    /// Returns the next nonce of an account by the upstream's pool.
+    /// Returns the next nonce of an account according to the upstream's txpool.
     pub(super) async fn pending_nonce(&self, account: Address) -> Result<u64, RpcError> {
         let params = json!([account, "pending"]);
-        let nonce: U64 = ask(
+        let nonce: U64 = call_upstream(
             &*self.upstream,
             "eth_getTransactionCount",
             params,
-            SMALL_BYTES,
+            MAX_SMALL_ANSWER_BYTES,
         )
         .await?;
         Ok(nonce.to())
     }
 
-    /// Returns a transaction that is pending as far as this node's chain goes.
+    /// Looks up a transaction at the upstream. A transaction in a block above this node's head
+    /// counts as pending.
     async fn pending_transaction(&self, rpc: &RpcCall, hash: B256) -> Result<Option<Tx>, RpcError> {
-        let (head, params) = (rpc.head_height(), json!([hash]));
-        let found: Option<Transaction> = ask(
+        let head = rpc.head_height();
+        let params = json!([hash]);
+        let found: Option<Transaction> = call_upstream(
             &*self.upstream,
             "eth_getTransactionByHash",
             params,
-            TRANSACTION_BYTES,
+            MAX_TRANSACTION_ANSWER_BYTES,
         )
         .await?;
-        // Otherwise it is in a block that this node has pruned.
+
+        // A transaction at or below the head is not pending: this node has pruned its block.
         let found = found.filter(|found| found.block_number.is_none_or(|height| height > head));
         let tx = rpc
             .read(move |rpc| Ok(found.and_then(|found| decoded(&rpc.context.txpool, &found))))
@@ -172,7 +180,7 @@ impl Forwarder {
         Ok(tx.filter(|tx| tx.hash() == hash))
     }
 
-    /// Answers a call that only a pool can; `None` for any other.
+    /// Relays a call that only a node with a txpool can answer. Returns `None` for any other call.
     pub(super) async fn relay(
         &self,
         rpc: &RpcCall,
@@ -188,21 +196,22 @@ impl Forwarder {
                 "txpool_status" | "txpool_dropped" | "txpool_waiting" | "axolotl_approveChange"
             ) =>
             {
-                SMALL_BYTES
+                MAX_SMALL_ANSWER_BYTES
             }
             _ => return None,
         };
+
         let relayed = async {
             let values = params.values()?;
             let result: Box<RawValue> =
-                ask(&*self.upstream, method, json!(values), max_bytes).await?;
+                call_upstream(&*self.upstream, method, json!(values), max_bytes).await?;
             rpc.json(&result)
         };
         Some(relayed.await)
     }
 }
 
-/// Returns a transaction that waits in the pool: this node's, or else its upstream's.
+/// Returns a transaction that waits in this node's txpool, or on a follower in the upstream's.
 pub(super) async fn pooled(rpc: &RpcCall, hash: B256) -> Result<Option<Tx>, RpcError> {
     match &rpc.forwarder {
         None => Ok(rpc.context.txpool.get(&hash)),
@@ -210,7 +219,7 @@ pub(super) async fn pooled(rpc: &RpcCall, hash: B256) -> Result<Option<Tx>, RpcE
     }
 }
 
-/// Returns the next nonce of an account, if that pool knows it.
+/// Returns the next nonce of an account, if the txpool (on a follower, the upstream's) knows it.
 pub(super) async fn pending_nonce(
     rpc: &RpcCall,
     account: Address,
@@ -221,10 +230,10 @@ pub(super) async fn pending_nonce(
     }
 }
 
-/// Returns the transactions that enter that pool from now on.
+/// Subscribes to the transactions that enter the txpool (on a follower, the upstream's).
 pub(super) async fn new_transactions(rpc: &Rpc) -> Receiver<Tx> {
     match &rpc.forwarder {
         None => rpc.context.txpool.subscribe_new(),
-        Some(forwarder) => forwarder.pending.subscribe().await,
+        Some(forwarder) => forwarder.pending_feed.subscribe().await,
     }
 }

@@ -1,4 +1,5 @@
-//! The place of the gateway's code on a follower (decision 89).
+//! The hook by which a follower runs the gateway's code, the *front*, ahead of its own JSON-RPC
+//! handlers (decision 89).
 //!
 //! ```text
 //! http, websocket ──admitted body──▶ Front ──declines──▶ http::process
@@ -6,7 +7,7 @@
 //! ```
 //!
 //! The server still owns the port, and admits clients. A [`Backend`] has no address, so nobody but
-//! the front can reach the calls that skip the check of methods.
+//! the front can make calls through it, which skip the check of allowed methods.
 
 use std::sync::{Arc, Weak};
 
@@ -27,7 +28,7 @@ use crate::{
     http::{process, refuse, respond},
 };
 
-/// What sees each body before the node does.
+/// A handler that is offered each request body before the node processes it.
 pub trait Front: Send + Sync {
     /// Returns the answer to a body; `None` leaves the body to the node. A front that answers must
     /// check and count each call against the client's grant.
@@ -40,15 +41,16 @@ pub struct FrontRequest<'a> {
     pub body: &'a Bytes,
     /// The headers of an HTTP request; `None` for a WebSocket message.
     pub headers: Option<&'a HeaderMap>,
-    /// The client's address, and those for which it claims to forward.
+    /// The client's address, and the addresses for which it claims to forward.
     pub client: ClientPath,
     /// The rights of the client's token.
     pub grant: &'a Grant,
-    /// Takes the front's calls as this client's: they wait in its queues, and name it upstream.
+    /// Executes the front's calls on behalf of this client: they wait in the client's queues, and
+    /// name the client when they are forwarded to the upstream.
     pub backend: Backend,
 }
 
-/// The node, as its front calls it.
+/// The handle through which the front calls the node.
 #[derive(Clone)]
 pub struct Backend {
     /// Weak, because the server owns the front. A cycle would keep the chain open at shutdown.
@@ -58,7 +60,7 @@ pub struct Backend {
 
 impl Backend {
     fn new(rpc: &Arc<Rpc>, client: &Caller) -> Self {
-        // The front looks things up with methods that its client may not have.
+        // The front looks things up with methods that its client may not be allowed to call.
         let caller = Caller {
             grant: Grant::default(),
             is_front: true,
@@ -82,11 +84,11 @@ impl Backend {
     }
 }
 
-/// Starts a front, given the node for its own calls and the connections of the node's clients.
+/// Starts a front, given a backend for the front's own calls and the node's client connections.
 pub type StartFront =
     Box<dyn FnOnce(Backend, Arc<Connections>) -> std::io::Result<Box<dyn Front>> + Send>;
 
-/// Puts a front before the node.
+/// Starts a front, and installs it ahead of the node's handlers.
 pub(super) fn install(rpc: &Arc<Rpc>, start: StartFront) -> std::io::Result<()> {
     let backend = Backend::new(rpc, &Caller::default());
     let front = start(backend, Arc::clone(&rpc.connections))?;

@@ -1,4 +1,5 @@
-//! The decoder of JSON-RPC and samples for it, for the list of all decoders in `tests/decoders` and for tests.
+//! Entry points to the JSON-RPC decoders, and sample inputs for them. They are used by the list of
+//! all decoders in `tests/decoders`, and by tests.
 
 use alloy_primitives::{Address, B256};
 use alloy_rpc_types_eth::Transaction;
@@ -22,12 +23,14 @@ use crate::forward::pending::encoded;
 /// Most calls in a batch.
 const MAX_BATCH: usize = 1_000;
 
-/// Reads the body of a request and the parameters of its calls; `None` where it is none, or too large to decode.
+/// Decodes a request body and the parameters of its calls. Returns the body, or `None` if it is not
+/// a request or is too large to decode.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     let calls = match parse(body, MAX_BATCH).ok()? {
         Body::Single(call) => vec![call],
         Body::Batch(calls) => calls,
     };
+
     for call in calls {
         if let Ok((_, params)) = Call::read(call).content
             && let Ok(params) = Params::parse(params)
@@ -62,7 +65,8 @@ fn read_as_every_method(params: &Params<'_>) {
     let _ = traces::Options::read(params, 2);
 }
 
-/// Returns methods and parameters with their optional members set. They succeed on a development chain with two blocks.
+/// Returns sample calls whose parameters have their optional members set. The calls succeed on a
+/// development chain with two blocks.
 pub fn calls() -> Vec<(&'static str, Value)> {
     let [from, to, identity] = [0xa1, 0xa2, 4].map(Address::with_last_byte);
     let slot = B256::with_last_byte(1);
@@ -72,7 +76,9 @@ pub fn calls() -> Vec<(&'static str, Value)> {
         "authorizationList": [{ "chainId": "0x0", "address": to, "nonce": "0x0", "yParity": "0x0", "r": "0x1", "s": "0x1" }],
     });
     let creation = json!({ "from": from, "gasPrice": "0x9", "value": "0x1", "data": "0x33ff" });
-    // Stores the hash of the block below, logs, creates a contract, and destroys itself in favour of the fee recipient.
+
+    // This code stores the hash of the previous block, emits a log, creates a contract, and
+    // self-destructs in favour of the fee recipient.
     let code = "0x60014303406001555f5fa05f5f5ff041ff";
     let state = json!({
         from.to_string(): { "balance": "0xffffffffffff", "nonce": "0x1", "state": {} },
@@ -83,6 +89,7 @@ pub fn calls() -> Vec<(&'static str, Value)> {
         "number": "0x5", "time": "0x70000000", "gasLimit": "0x1000000", "feeRecipient": from, "prevRandao": slot,
         "baseFeePerGas": "0x2", "blobBaseFee": "0x1", "difficulty": "0x0",
     });
+
     let traced = |mut options: Value| {
         options["stateOverrides"] = state.clone();
         options["blockOverrides"] = block.clone();
@@ -101,6 +108,7 @@ pub fn calls() -> Vec<(&'static str, Value)> {
         "callTracer": { "withLog": true }, "prestateTracer": { "diffMode": true }, "flatCallTracer": {}, "4byteTracer": null,
     });
     let traces = json!({ "fromBlock": "0x1", "toBlock": "latest", "fromAddress": [from], "mode": "union", "after": 1, "count": 1 });
+
     vec![
         (
             "eth_call",
@@ -140,10 +148,11 @@ pub fn calls() -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// Reads a pending transaction as an upstream shows it, and returns the text unless it is refused.
+/// Decodes a pending transaction from an upstream's JSON. Returns the input, or `None` if it is
+/// refused.
 pub fn upstream_transaction(json: &[u8]) -> Option<Vec<u8>> {
-    let shown: Transaction = serde_json::from_slice(json).ok()?;
-    let raw = encoded(&shown);
+    let reported: Transaction = serde_json::from_slice(json).ok()?;
+    let raw = encoded(&reported);
     let _ = axolotl_ledger::Transaction::decode(&raw, ChainId(DEV_CHAIN_ID));
     Some(json.to_vec())
 }

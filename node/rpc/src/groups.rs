@@ -1,5 +1,8 @@
-//! Short jobs that blocking threads do in groups. Waking a thread, and being woken by it, costs a third of the admission of a
-//! transfer: a job that is alone starts at once, and jobs that arrive meanwhile share the next turn.
+//! Runs short jobs in groups on blocking threads.
+//!
+//! Waking a thread, and being woken by it, costs a third as much as admitting a transfer to the
+//! txpool. Grouping spreads that cost: a lone job starts at once, and the jobs that arrive while it
+//! runs form the next group.
 
 use std::{mem, sync::Arc, thread, time::Duration};
 
@@ -9,43 +12,45 @@ use tokio::sync::oneshot;
 
 use crate::fair_semaphore::{FairPermit, FairSemaphore};
 
-/// Jobs that wait for a thread or are being done; further ones wait for a place, each address in turn. A job is delayed by at
-/// most so many others: some milliseconds.
+/// The most jobs that are queued or running. Further jobs wait for a permit, each client address in
+/// turn. A job is thus delayed by at most this many others, which take a few milliseconds.
 pub(super) const MAX_JOBS: usize = 64;
-/// Time for which jobs gather after a group of several callers. One client that waits for each answer never has such a group.
+/// How long a thread lets jobs gather after a group that had several callers. A single client that
+/// waits for each answer never forms such a group, and so is never delayed.
 const GATHER_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Jobs of type `J` with results of type `R`.
+/// Runs jobs of type `J`, with results of type `R`, in groups.
 pub(super) struct Groups<J, R> {
-    /// Returns a result for each job, in their order.
-    work: fn(Vec<J>) -> Vec<R>,
-    places: Arc<FairSemaphore>,
-    queue: Mutex<Queue<J, R>>,
+    /// Returns a result for each job, in the order of the jobs.
+    run_group: fn(Vec<J>) -> Vec<R>,
+    job_permits: Arc<FairSemaphore>,
+    queue: Mutex<JobQueue<J, R>>,
 }
 
-struct Queue<J, R> {
+struct JobQueue<J, R> {
     jobs: Vec<J>,
-    /// Each with a place for each of its jobs.
+    /// For each caller, the channel for its results and one permit for each of its jobs.
     callers: Vec<(oneshot::Sender<Vec<R>>, Vec<FairPermit>)>,
-    /// Threads that may still be started. While a job waits, at least one runs.
+    /// How many more threads may be started. While a job waits, at least one thread runs.
     spare_threads: usize,
 }
 
 impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
-    /// Creates a queue whose jobs `work` does, on at most so many threads.
-    pub(super) fn new(threads: usize, work: fn(Vec<J>) -> Vec<R>) -> Arc<Self> {
+    /// Creates a queue whose jobs are passed to `run_group`, on at most `max_threads` threads.
+    pub(super) fn new(max_threads: usize, run_group: fn(Vec<J>) -> Vec<R>) -> Arc<Self> {
         Arc::new(Self {
-            work,
-            places: FairSemaphore::new(MAX_JOBS),
-            queue: Mutex::new(Queue {
+            run_group,
+            job_permits: FairSemaphore::new(MAX_JOBS),
+            queue: Mutex::new(JobQueue {
                 jobs: Vec::new(),
                 callers: Vec::new(),
-                spare_threads: threads.max(1),
+                spare_threads: max_threads.max(1),
             }),
         })
     }
 
-    /// Returns the results of jobs, which are done in their order: as many together as there are free places.
+    /// Runs the jobs in order, as many at a time as there are free permits, and returns their
+    /// results.
     ///
     /// # Errors
     /// When the runtime shuts down before the jobs are done.
@@ -54,39 +59,42 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
         client: ClientPath,
         jobs: Vec<J>,
     ) -> Result<Vec<R>, oneshot::error::RecvError> {
-        let (mut results, mut jobs) = (Vec::with_capacity(jobs.len()), jobs.into_iter());
+        let mut results = Vec::with_capacity(jobs.len());
+        let mut jobs = jobs.into_iter();
         while jobs.len() > 0 {
-            let first = self.places.take(client).await;
-            let mut places = self.places.take_free(jobs.len() - 1);
-            places.push(first);
-            results.extend(self.submit(&mut jobs, places).await?);
+            let first_permit = self.job_permits.take(client).await;
+            let mut permits = self.job_permits.take_free(jobs.len() - 1);
+            permits.push(first_permit);
+            results.extend(self.submit(&mut jobs, permits).await?);
         }
         Ok(results)
     }
 
-    /// Queues one job for each place.
+    /// Queues one job for each permit, and starts a thread if one is spare.
     fn submit(
         self: &Arc<Self>,
         jobs: impl Iterator<Item = J>,
-        places: Vec<FairPermit>,
+        permits: Vec<FairPermit>,
     ) -> oneshot::Receiver<Vec<R>> {
         let (caller, results) = oneshot::channel();
-        let needs_thread = {
+        let may_start_thread = {
             let mut queue = self.queue.lock();
-            queue.jobs.extend(jobs.take(places.len()));
-            queue.callers.push((caller, places));
-            let is_spare = queue.spare_threads > 0;
-            queue.spare_threads -= usize::from(is_spare);
-            is_spare
+            queue.jobs.extend(jobs.take(permits.len()));
+            queue.callers.push((caller, permits));
+
+            let has_spare_thread = queue.spare_threads > 0;
+            queue.spare_threads -= usize::from(has_spare_thread);
+            has_spare_thread
         };
-        if needs_thread {
+
+        if may_start_thread {
             let groups = Arc::clone(self);
             tokio::task::spawn_blocking(move || groups.drain());
         }
         results
     }
 
-    /// Does jobs until none waits.
+    /// Runs groups of jobs until the queue is empty.
     fn drain(&self) {
         loop {
             let mut queue = self.queue.lock();
@@ -94,19 +102,23 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
                 queue.spare_threads += 1;
                 return;
             }
-            let (jobs, callers) = (mem::take(&mut queue.jobs), mem::take(&mut queue.callers));
+            let jobs = mem::take(&mut queue.jobs);
+            let callers = mem::take(&mut queue.callers);
             drop(queue);
-            // After a large group the next one is likely to wait already.
-            let gathers = callers.len() > 1 && jobs.len() < MAX_JOBS / 2;
-            let mut results = (self.work)(jobs).into_iter();
-            for (caller, places) in callers {
-                let own = results.by_ref().take(places.len()).collect();
-                // Freed first: the caller may have further jobs.
-                drop(places);
-                // Its client may be gone.
-                let _ = caller.send(own);
+
+            // Do not pause after a large group: the next group is probably waiting already.
+            let should_gather = callers.len() > 1 && jobs.len() < MAX_JOBS / 2;
+
+            let mut results = (self.run_group)(jobs).into_iter();
+            for (caller, permits) in callers {
+                let caller_results = results.by_ref().take(permits.len()).collect();
+                // Release the permits before waking the caller, which may need them for more jobs.
+                drop(permits);
+                // Sending fails if the caller's client has disconnected.
+                let _ = caller.send(caller_results);
             }
-            if gathers {
+
+            if should_gather {
                 thread::park_timeout(GATHER_INTERVAL);
             }
         }
@@ -123,7 +135,8 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(60);
 
-    /// A number; and what the thread reports when it starts the job, and waits for before it ends it.
+    /// A number; and what the thread reports when it starts the job, and waits for before it ends
+    /// it.
     type Job = (usize, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
 
     /// Returns the number of each job, and the size of its group.

@@ -1,4 +1,4 @@
-//! HTTP: routes, bodies, CORS, and the way to WebSocket.
+//! HTTP: routes, bodies, CORS, and the upgrade to WebSocket.
 
 use std::{
     borrow::Cow,
@@ -67,19 +67,22 @@ const GREETING: &str = "Axolotl JSON-RPC. Send calls by POST or WebSocket, for e
     {\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_blockNumber\",\"params\":[]}\n";
 
 fn routes(rpc: Arc<Rpc>) -> Router {
-    let allowed = Arc::clone(&rpc);
-    let allow = move |origin: &HeaderValue, _: &Parts| {
+    let rpc_for_cors = Arc::clone(&rpc);
+    let is_origin_allowed = move |origin: &HeaderValue, _: &Parts| {
         origin
             .to_str()
-            .is_ok_and(|o| allowed.context.origins.allow(o))
+            .is_ok_and(|origin| rpc_for_cors.context.origins.allow(origin))
     };
+
     // No `allow_credentials`: pages could then use a password that the browser has cached.
     let cors = CorsLayer::new()
-        .allow_origin(AllowOrigin::predicate(allow))
+        .allow_origin(AllowOrigin::predicate(is_origin_allowed))
         .allow_methods([Method::POST, Method::GET, Method::OPTIONS])
-        // `*` would not mean `Authorization`.
+        // Mirror the requested headers, because the wildcard `*` does not cover `Authorization`.
         .allow_headers(AllowHeaders::mirror_request())
         .max_age(PREFLIGHT_MAX_AGE);
+
+    // People use a follower's port as they use a gateway's, and so expect the explorer there.
     let explorer = if is_follower(&rpc) {
         explorer::routes()
     } else {
@@ -92,7 +95,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         .route("/ws", post(handle).get(greet))
         .layer(middleware::from_fn_with_state(
             Arc::clone(&rpc),
-            heads::around,
+            heads::middleware,
         ))
         .layer(middleware::from_fn_with_state(Arc::clone(&rpc), admit))
         .route("/liveness", get(async || besu_probe(true)))
@@ -104,12 +107,12 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         .with_state(rpc)
 }
 
-/// Returns whether people use this port as they use a gateway's, and so expect the explorer there.
+/// Returns whether this node is a follower. Only followers have a front.
 fn is_follower(rpc: &Rpc) -> bool {
     rpc.front.get().is_some()
 }
 
-/// Answers somebody who has opened the address.
+/// Returns the page for a person who has opened the address in a browser.
 fn greeting(rpc: &Rpc, headers: &HeaderMap) -> Response {
     if is_follower(rpc) {
         explorer::page_or(GREETING, headers)
@@ -122,7 +125,8 @@ async fn readiness(State(rpc): State<Arc<Rpc>>) -> Response {
     besu_probe(!rpc.closing.is_cancelled() && rpc.context.node.status().is_ready_for_transactions)
 }
 
-/// Returns the server of the interface on `listener`, over TLS if there is a certificate. It runs until `shutdown`, then lets calls in progress end.
+/// Returns a future that serves JSON-RPC on `listener`, over TLS if there is a certificate. It runs
+/// until `shutdown` is cancelled, and then lets the calls in progress finish.
 ///
 /// # Errors
 /// When the listener has no address, which means that it is closed.
@@ -135,7 +139,7 @@ pub fn serve(
     serve_behind(None, listener, tls, context, shutdown)
 }
 
-/// As [`serve`], with a front that sees each body first if there is one to start.
+/// Serves like [`serve`]. If `start_front` is given, starts a front that sees each body first.
 ///
 /// # Errors
 /// As for [`serve`], and when the front cannot start.
@@ -159,6 +163,7 @@ pub fn serve_behind(
         write_timeout: rpc.limits().write_timeout,
     };
     tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is listening");
+
     let access = rpc.context.access.clone();
     let routes = routes(rpc);
     let serving = match tls {
@@ -173,12 +178,13 @@ pub fn serve_behind(
     }))
 }
 
-/// The answer to a web page that may not use the node; `None` for everybody else.
-fn strange_page(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
+/// Returns the refusal for a web page whose origin is not allowed, or `None` for any other request.
+fn refuse_unlisted_origin(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
     let origin = headers.get(header::ORIGIN)?.to_str().unwrap_or_default();
     if rpc.context.origins.allow(origin) {
         return None;
     }
+
     let text =
         format!("origin {origin:?} may not use this node; RPC_CORS lists the allowed origins");
     let error = RpcError::invalid_request(text);
@@ -187,7 +193,8 @@ fn strange_page(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
 
 /// Gives a request its [`Grant`], or refuses it before anything of the chain is revealed.
 async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) -> Response {
-    let (access, headers) = (&rpc.context.access, request.headers());
+    let access = &rpc.context.access;
+    let headers = request.headers();
     let address = request.extensions().get().map(Connection::address);
 
     // People who open the address in a browser have no token.
@@ -196,7 +203,7 @@ async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) ->
         return greeting(&rpc, headers);
     }
 
-    if !is_visit && let Some(refusal) = strange_page(&rpc, headers) {
+    if !is_visit && let Some(refusal) = refuse_unlisted_origin(&rpc, headers) {
         let reason = Unauthorized::OriginNotListed.code();
         access.refusals.note(reason, Requester::at(address));
         return refusal;
@@ -216,7 +223,7 @@ async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) ->
     }
 }
 
-/// Returns who sent a request, and for whom.
+/// Returns the address that sent a request, and the addresses for which it claims to forward.
 fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath {
     let address = connection.map(Connection::address);
     ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
@@ -232,13 +239,15 @@ async fn greet(
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return greeting(&rpc, request.headers());
     };
-    let Some(place) = rpc.websockets.take(connection.address()) else {
+
+    let Some(permit) = rpc.websocket_permits.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the node, in total or from your address; use HTTP, or another node";
         return refuse(
             StatusCode::SERVICE_UNAVAILABLE,
             RpcError::limit(text.into()),
         );
     };
+
     let caller = Caller {
         client: client_of(Some(&connection), request.headers()),
         subscriber: None,
@@ -247,16 +256,17 @@ async fn greet(
         is_minimal: false,
         is_front: false,
     };
-    let (socket, served) = (Socket { rpc, caller }, connection.clone());
+    let socket = Socket { rpc, caller };
+    let socket_connection = connection.clone();
     upgrade(
         request,
         &connection,
         move |mut reader, mut writer| async move {
-            let server = &socket.rpc.sockets;
+            let server = &socket.rpc.websocket_server;
             server
-                .serve(&socket, &served, &mut reader, &mut writer)
+                .serve(&socket, &socket_connection, &mut reader, &mut writer)
                 .await;
-            drop(place);
+            drop(permit);
         },
     )
 }
@@ -270,44 +280,53 @@ async fn handle(
 ) -> Response {
     let is_minimal = prefers_minimal(request.headers());
     let client = client_of(connection.as_deref(), request.headers());
-    let is_feed = is_minimal && status_feed::is_accepted(request.headers());
-    let asked = request.extensions().get::<RequestId>().cloned();
+    let wants_status_feed = is_minimal && status_feed::is_accepted(request.headers());
+    let request_id = request.extensions().get::<RequestId>().cloned();
     let is_merged = request.headers().contains_key(MERGED_HEADER);
+    // Reading the body consumes the request. Only a front needs the headers after that.
     let headers = rpc.front.get().map(|_| request.headers().clone());
+
     let body = match read_body(&rpc, request).await {
         Ok(body) => axum::body::Bytes::from_owner(body),
         Err(refusal) => return refusal,
     };
-    // Its connection does not count as busy, so it gives way to clients.
-    if is_feed && let Some(feed) = status_feed::answer(&rpc, &grant, &body) {
+
+    // A status feed's connection is not marked as busy, so it can be closed to make room for
+    // clients.
+    if wants_status_feed && let Some(feed) = status_feed::answer(&rpc, &grant, &body) {
         return feed;
     }
+
     let caller = Caller {
-        request: asked,
+        request: request_id,
         is_minimal,
         is_front: false,
         client,
         subscriber: None,
         grant,
     };
-    let busy = connection.map(|Extension(connection)| connection.busy());
-    // Merged reads need no front: the node defers those that fail, and they come again alone.
-    let mut response = if is_merged && merged::fits(&body) {
+
+    let busy_guard = connection.map(|Extension(connection)| connection.busy());
+    // Merged reads (a gateway's batch of cheap reads) bypass the front: the node defers the reads
+    // that fail, and the gateway then sends each of them again alone.
+    let mut response = if is_merged && merged::is_plausible_batch(&body) {
         respond(process_merged(&rpc, &caller, body).await)
     } else if let Some(answer) = front::offer(&rpc, &caller, headers.as_ref(), &body) {
         answer.await
     } else {
         respond(process(&rpc, &caller, &body).await)
     };
-    drop(busy);
+    drop(busy_guard);
+
     if is_merged {
-        let places = HeaderValue::from(merged::places(rpc.limits()));
-        response.headers_mut().insert(MERGED_HEADER, places);
+        let max_batches = HeaderValue::from(merged::max_concurrent_batches(rpc.limits()));
+        response.headers_mut().insert(MERGED_HEADER, max_batches);
     }
     response
 }
 
-/// Returns the response with the answer to a body, or without one if it held only notifications.
+/// Wraps an answer in an HTTP response. A request with only notifications has no answer, and gets
+/// status 204.
 pub(super) fn respond(answer: Option<AnswerBuffer>) -> Response {
     let Some(answer) = answer else {
         return StatusCode::NO_CONTENT.into_response();
@@ -324,23 +343,24 @@ async fn process_merged(
     caller: &Caller,
     body: axum::body::Bytes,
 ) -> Option<AnswerBuffer> {
-    let arrived = Instant::now();
-    let batch = begin(rpc, caller, arrived + rpc.limits().request_timeout);
-    let _abandoned = batch.call_deadline.abandon_on_drop();
-    let work = move |batch: &RpcCall| merged::answer(batch, &body, arrived.into_std());
-    match in_time(&batch, batch.run_contained(&rpc.merged, work)).await {
+    let arrived_at = Instant::now();
+    let batch = start_call(rpc, caller, arrived_at + rpc.limits().request_timeout);
+    let _abandon_guard = batch.call_deadline.abandon_on_drop();
+
+    let work = move |batch: &RpcCall| merged::answer(batch, &body, arrived_at.into_std());
+    match with_deadline(&batch, batch.run_contained(&rpc.merged_batch_permits, work)).await {
         Ok(reply) => Some(reply),
-        Err(error) => alone(rpc, "null", error),
+        Err(error) => error_reply(rpc, "null", error),
     }
 }
 
-/// Reads a body within the bounds for one body, for all bodies and for time.
+/// Reads a body, within its size limit, its timeout, and the memory budget for all bodies.
 async fn read_body(rpc: &Rpc, request: Request) -> Result<Body, Response> {
     let limits = rpc.limits();
     let deadline = Instant::now() + limits.body_timeout;
     let mut body = request.into_body();
     let read = rpc
-        .bodies
+        .body_budget
         .read(&mut body, limits.max_body_bytes, deadline, None);
     read.await.map_err(|error| {
         let (status, error) = RpcError::unread_body(&error);
@@ -348,7 +368,8 @@ async fn read_body(rpc: &Rpc, request: Request) -> Result<Body, Response> {
     })
 }
 
-/// Returns the answer to a request that was not read to its end; the connection is closed after it.
+/// Returns the refusal of a request that was not read to its end. The refusal closes the
+/// connection.
 pub(super) fn refuse(status: StatusCode, error: RpcError) -> Response {
     let headers = [
         (
@@ -360,20 +381,20 @@ pub(super) fn refuse(status: StatusCode, error: RpcError) -> Response {
     (status, headers, response::failure(&error)).into_response()
 }
 
-/// Answers a body; `None` when it held only notifications.
+/// Answers a request body. Returns `None` if the body held only notifications.
 pub(super) async fn process(rpc: &Arc<Rpc>, caller: &Caller, body: &[u8]) -> Option<AnswerBuffer> {
-    match answer(rpc, caller, body).await {
+    match try_process(rpc, caller, body).await {
         Ok(reply) => reply,
-        // The partial answer was dropped; the error itself is small, and fits.
-        Err(error) => alone(rpc, "null", error),
+        // The partial answer has been dropped, and the error is small enough to fit the budget.
+        Err(error) => error_reply(rpc, "null", error),
     }
 }
 
-/// As [`process`].
+/// Answers a request body like [`process`], but returns a failure of the whole request as an error.
 ///
 /// # Errors
 /// When no call of the body can be executed, or not even the errors of its calls fit the budget.
-async fn answer(
+async fn try_process(
     rpc: &Arc<Rpc>,
     caller: &Caller,
     body: &[u8],
@@ -381,6 +402,7 @@ async fn answer(
     let limits = rpc.limits();
     let deadline = Instant::now() + limits.request_timeout;
     let mut reply = AnswerBuffer::reply(&rpc.answers);
+
     let calls = match envelope::parse(body, limits.max_batch)? {
         Calls::Single(call) => {
             let call = Call::read(call);
@@ -390,21 +412,25 @@ async fn answer(
             };
             return Ok(match response::write(&mut reply, id, result) {
                 Ok(()) => Some(reply),
-                Err(error) => alone(rpc, id, error),
+                Err(error) => error_reply(rpc, id, error),
             });
         }
         Calls::Batch(calls) => calls,
     };
+
     reply.push(b"[")?;
     let calls: Vec<_> = calls.into_iter().map(Call::read).collect();
     let mut calls = calls.into_iter().peekable();
     while let Some(call) = calls.next() {
-        // Many calls are answered without a pause, on a thread that other clients need, too.
+        // Many calls finish without ever suspending. Yield between calls, so that a long batch does
+        // not hold up the other clients of this thread.
         tokio::task::yield_now().await;
+
         let mut ids = vec![call.id];
         let results = if reply.len() > limits.max_response_bytes {
             vec![Err(RpcError::response_too_large())]
         } else if let Some(first) = transaction_in(rpc, caller, &call) {
+            // Collect the sends that follow directly, to admit their transactions as one group.
             let mut raws = vec![first];
             while raws.len() < MAX_JOBS
                 && let Some(raw) = calls
@@ -418,25 +444,31 @@ async fn answer(
         } else {
             vec![perform(rpc, caller, call.content, deadline, reply.len()).await]
         };
+
         for (id, mut result) in ids.into_iter().zip(results) {
+            // A call without an ID is a notification, which gets no answer.
             let Some(id) = id else {
                 continue;
             };
             if reply.len() + result_bytes(&result) > limits.max_response_bytes {
                 result = Err(RpcError::response_too_large());
             }
-            if reply.len() > 1 {
+
+            let has_earlier_answer = reply.len() > "[".len();
+            if has_earlier_answer {
                 reply.push(b",")?;
             }
             response::write(&mut reply, id, result)?;
         }
     }
     reply.push(b"]")?;
-    Ok((reply.len() > 2).then_some(reply))
+
+    let has_answers = reply.len() > "[]".len();
+    Ok(has_answers.then_some(reply))
 }
 
-/// The answer to a request as one error.
-fn alone(rpc: &Rpc, id: &str, error: RpcError) -> Option<AnswerBuffer> {
+/// Returns a reply that consists of a single error.
+fn error_reply(rpc: &Rpc, id: &str, error: RpcError) -> Option<AnswerBuffer> {
     let mut reply = AnswerBuffer::reply(&rpc.answers);
     let written = response::write(&mut reply, id, Err(error));
     written.is_ok().then_some(reply)
@@ -450,10 +482,10 @@ fn result_bytes(result: &Answer) -> usize {
     }
 }
 
-/// Time that a call which stops at its deadline may need to answer, on a busy machine.
+/// How long a call that stops at its deadline may still need to answer, on a busy machine.
 const ABORT_SLACK: Duration = Duration::from_millis(500);
 
-/// Executes one call, whose result follows `batch_bytes` of the response.
+/// Executes one call. `batch_bytes` is the size of the response that its batch has produced so far.
 async fn perform(
     rpc: &Arc<Rpc>,
     caller: &Caller,
@@ -464,71 +496,85 @@ async fn perform(
     let metrics = &rpc.context.metrics;
     let content = content.and_then(|(method, params)| Ok((method, Params::parse(params)?)));
     let (method, params) = content.inspect_err(|error| metrics.unreadable(error))?;
-    let began = Instant::now();
+
+    let started_at = Instant::now();
     let is_allowed = rpc.allows(caller, &method);
     caller.grant.count(is_allowed);
     if !is_allowed {
         let error = envelope::unknown_method(&method).because("method_not_allowed");
-        metrics.called(&method, Some(&error), began.elapsed());
+        metrics.called(&method, Some(&error), started_at.elapsed());
         return Err(error);
     }
-    let mut call = begin(rpc, caller, deadline);
+
+    let mut call = start_call(rpc, caller, deadline);
     call.batch_bytes = batch_bytes;
-    // A client that hangs up drops this future, and with it the guard.
-    let _abandoned = call.call_deadline.abandon_on_drop();
-    let result = in_time(&call, dispatch::call(&call, &method, &params)).await;
-    finish(&call, &method, began, result)
+    // If the client disconnects, this future is dropped, and the guard then abandons the call.
+    let _abandon_guard = call.call_deadline.abandon_on_drop();
+    let result = with_deadline(&call, dispatch::call(&call, &method, &params)).await;
+    finish_call(&call, &method, started_at, result)
 }
 
 /// The method whose consecutive calls in a batch are executed together.
 pub(super) const SEND: &str = "eth_sendRawTransaction";
 
-/// Returns the transaction that a call sends, if it can be admitted together with its neighbours in a batch.
+/// Returns the transaction that a call sends, if it can be admitted in one group with the
+/// transactions of the neighbouring calls in the batch.
 fn transaction_in(rpc: &Rpc, caller: &Caller, call: &Call<'_>) -> Option<Bytes> {
     let (method, params) = call.content.as_ref().ok()?;
-    (method == SEND && rpc.allows(caller, SEND)).then(|| send::groupable((*params)?))?
+    if method != SEND || !rpc.allows(caller, SEND) {
+        return None;
+    }
+    send::groupable((*params)?)
 }
 
-/// As [`perform`] for each of several calls that send these transactions.
+/// Executes several [`SEND`] calls as one group, and returns what [`perform`] would for each.
 async fn perform_sends(
     rpc: &Arc<Rpc>,
     caller: &Caller,
     raws: Vec<Bytes>,
     deadline: Instant,
 ) -> Vec<Answer> {
-    let (began, count, call) = (Instant::now(), raws.len(), begin(rpc, caller, deadline));
-    let _abandoned = call.call_deadline.abandon_on_drop();
+    let started_at = Instant::now();
+    let count = raws.len();
+    let call = start_call(rpc, caller, deadline);
+    let _abandon_guard = call.call_deadline.abandon_on_drop();
     for _ in 0..count {
         caller.grant.count(true);
     }
-    let hashes = in_time(&call, send::accept_all(&call, raws)).await;
+
+    let hashes = with_deadline(&call, send::accept_all(&call, raws)).await;
+    // If the group fails as a whole, each of its calls gets the error.
     let hashes = hashes.unwrap_or_else(|error| vec![Err(error); count]);
-    let results = hashes.into_iter().map(|hash| call.json(&hash?));
-    results
-        .map(|result| finish(&call, SEND, began, result))
+    hashes
+        .into_iter()
+        .map(|hash| call.json(&hash?))
+        .map(|result| finish_call(&call, SEND, started_at, result))
         .collect()
 }
 
-/// Returns the context of a call that begins now, in a request with this deadline.
-fn begin(rpc: &Arc<Rpc>, caller: &Caller, deadline: Instant) -> RpcCall {
+/// Returns the context of a call that starts now, as part of a request that must end by `deadline`.
+fn start_call(rpc: &Arc<Rpc>, caller: &Caller, deadline: Instant) -> RpcCall {
     let deadline = deadline.min(Instant::now() + rpc.limits().call_timeout);
     RpcCall::new(rpc, caller.clone(), CallDeadline::at(deadline.into_std()))
 }
 
-/// Ends work that outlasts its call. An execution stops at the deadline by itself, and its error has geth's message.
-fn in_time<T>(
+/// Fails `work` with a timeout if it outlasts the call's deadline by [`ABORT_SLACK`].
+///
+/// The slack lets an EVM execution, which stops at the deadline by itself, return its own error
+/// with geth's message.
+fn with_deadline<T>(
     call: &RpcCall,
     work: impl Future<Output = Result<T, RpcError>>,
 ) -> impl Future<Output = Result<T, RpcError>> {
     let deadline = call.call_deadline.instant() + ABORT_SLACK;
-    let late = |_| Err(RpcError::timeout("request timed out".into()));
-    // Not `async`, which would hold the large future of a call twice.
-    timeout_at(deadline.into(), work).map(move |result| result.unwrap_or_else(late))
+    let timed_out = |_| Err(RpcError::timeout("request timed out".into()));
+    // This function is not `async`, because its future would then hold the large `work` twice.
+    timeout_at(deadline.into(), work).map(move |result| result.unwrap_or_else(timed_out))
 }
 
-/// Counts a call, and names its request in an error.
-fn finish(call: &RpcCall, method: &str, began: Instant, result: Answer) -> Answer {
+/// Records a call in the metrics, and adds the request ID to its error, if any.
+fn finish_call(call: &RpcCall, method: &str, started_at: Instant, result: Answer) -> Answer {
     let metrics = &call.context.metrics;
-    metrics.called(method, result.as_ref().err(), began.elapsed());
+    metrics.called(method, result.as_ref().err(), started_at.elapsed());
     result.map_err(|error| error.of_request(call.caller.request.as_ref()))
 }

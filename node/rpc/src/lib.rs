@@ -4,17 +4,26 @@
 //! send transactions. Methods and encodings follow the execution-apis specification, error codes
 //! and wording follow geth, because clients match on them.
 //!
-//! Data flow: [`axolotl_service::http_server`] accepts connections and bounds them; `http` reads a body within a
-//! budget; `envelope` cuts it into calls without building a tree; `dispatch` finds the method; the modules under
-//! `eth` answer from [`Chain`] and [`TxPool`]. Expensive work runs on blocking threads, a bounded number at a time,
-//! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
-//! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
-//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` and
-//! `block_stream` serve backups on the same port, and `status_feed` keeps gateways up to date. [`followers`] serves
-//! followers, and on one of them `forward` stands in for the pool, and `front` lets the gateway's code see each body first.
+//! Data flow:
 //!
-//! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
-//! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
+//! 1. [`axolotl_service::http_server`] accepts connections, and bounds their number.
+//! 2. `http` reads a body within a memory budget.
+//! 3. `envelope` splits the body into calls without building a JSON tree.
+//! 4. `dispatch` finds the method, and the modules under `eth` answer from [`Chain`] and
+//!    [`TxPool`]. Expensive work runs on a bounded number of blocking threads, within a time limit
+//!    and a gas limit.
+//! 5. `answers` holds the results, within a memory budget, until they have been written. A
+//!    connection starts no further request before that.
+//!
+//! Filters, subscriptions and WebSocket come from [`axolotl_jsonrpc`], and are fed by `source` and
+//! `websocket`. `docs/json-rpc.md` lists the methods.
+//!
+//! On the same port, `snapshot` and `block_stream` serve backups, `status_feed` keeps gateways up
+//! to date, and [`followers`] serves followers. On a node that is itself a follower, `forward`
+//! stands in for the txpool, and `front` lets the gateway's code see each body first.
+//!
+//! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once
+//! stays; nothing a client sends makes the node hold more than [`RpcLimits`] allow.
 //!
 //! Deviations from geth: `safe` and `finalized` are `latest`, since every visible block is final;
 //! `pending` is `latest` but for nonces; state is kept as far back as the node's settings say.
@@ -100,53 +109,55 @@ use params_budget::ParamsBudget;
 /// Limits on the resources that clients use. A busy honest client does not reach the defaults.
 #[derive(Clone, Debug)]
 pub struct RpcLimits {
-    /// Open connections; beyond it the one that has been idle longest is cut. By default at most a
-    /// quarter of the files that the process may open.
+    /// The most open connections. Beyond this number, the connection that has been idle longest is
+    /// closed. The default is at most a quarter of the files that the process may open.
     pub max_connections: usize,
-    /// Time for the head of a request, and longest idle time between requests.
+    /// The time limit for a request's headers, and the longest idle time between requests.
     pub header_timeout: Duration,
-    /// Time for the body of a request.
+    /// The time limit for a request's body.
     pub body_timeout: Duration,
-    /// Longest time in which a client reads nothing of its answer.
+    /// The longest time for which a client may read nothing of its answer.
     pub write_timeout: Duration,
-    /// Time for all calls of one request.
+    /// The time limit for all calls of one request.
     pub request_timeout: Duration,
-    /// Time for one call, waiting for its place included.
+    /// The time limit for one call, including its wait for a permit.
     pub call_timeout: Duration,
-    /// Time for a batch of merged reads; the remaining calls are deferred.
+    /// The time limit for a batch of merged reads, in which a gateway sends the cheap reads of
+    /// several clients. The remaining calls are deferred: the gateway sends them again one by one.
     pub merged_timeout: Duration,
-    /// Time for one call of such a batch; a slower one is deferred.
+    /// The time limit for one call in a batch of merged reads. A slower call is deferred.
     pub merged_call_timeout: Duration,
-    /// Largest body, bytes.
+    /// The size limit of one request body.
     pub max_body_bytes: usize,
-    /// Bodies held at one time, bytes in all; further ones are refused with status 503.
+    /// The total size of the bodies held at once. Further bodies are refused with status 503.
     pub max_bodies_bytes: usize,
-    /// Calls in one batch.
+    /// The most calls in one batch.
     pub max_batch: usize,
-    /// Answer to one request, bytes: to one call, or to all calls of a batch.
+    /// The size limit of the answer to one request: to one call, or to all calls of a batch.
     pub max_response_bytes: usize,
-    /// Answers held at one time, bytes in all, from the moment they are made until clients have taken
-    /// them; the first kilobytes of each are not counted. Further ones are refused.
+    /// The total size of the answers held at once, from their creation until clients have read
+    /// them. The first kilobytes of each answer are not counted. Further answers are refused.
     pub max_answers_bytes: usize,
-    /// Calls of the EVM and log searches at one time, and half as many traces, and threads that admit transactions, beside
-    /// them; further ones wait.
+    /// The most EVM calls and log searches that run at once; further ones wait. In addition, half
+    /// as many traces may run, and half as many threads admit transactions.
     pub max_heavy_calls: usize,
-    /// Reads of blocks, and long transactions being checked, at one time; further ones wait.
+    /// The most block reads and checks of long transactions that run at once; further ones wait.
     pub max_reads: usize,
-    /// Output of one `eth_call`, bytes.
+    /// The size limit of the output of one `eth_call`.
     pub max_call_output_bytes: usize,
-    /// Gas of one `eth_call` or `eth_estimateGas`.
+    /// The gas limit of one `eth_call` or `eth_estimateGas`.
     pub call_gas_cap: u64,
-    /// Blocks in one log search that names neither address nor topic, and of a filter between two polls.
+    /// The most blocks in a log search that names neither address nor topic, and in one poll of a
+    /// filter.
     pub max_log_blocks: u64,
-    /// Logs in one answer that spans several blocks.
+    /// The most logs in an answer that spans several blocks.
     pub max_logs: usize,
-    /// WebSocket connections; further ones are refused.
+    /// The most WebSocket connections; further ones are refused.
     pub max_websockets: usize,
-    /// Blocks that a subscription may be behind the head before its connection is closed, and how far back a new one may
-    /// begin.
+    /// How many blocks a subscription may be behind the head before its connection is closed, and
+    /// how far back a new subscription may start.
     pub max_subscription_lag: u64,
-    /// Time between two pings; a client that sent nothing in between is disconnected.
+    /// The time between two pings. A client that sends nothing in that time is disconnected.
     pub ping_interval: Duration,
 }
 
@@ -166,20 +177,22 @@ impl Default for RpcLimits {
             max_body_bytes: 5 << 20,
             max_bodies_bytes: 32 << 20,
             max_batch: 1_000,
-            // The receipt of a transaction that spends 16.7 M gas (EIP-7825) on empty logs has 23 MB.
+            // A transaction that spends 16.7 M gas (EIP-7825) on empty logs has a 23 MB receipt.
             max_response_bytes: 32 << 20,
-            // One of the largest and three of 4 MiB beside it; with bodies, pool, state and what the
-            // allocator keeps, a node stays far below the 512 MB of a small container.
+            // Room for one answer of the largest size and three of 4 MiB. Together with bodies,
+            // txpool, state and what the allocator retains, a node stays far below the 512 MB of a
+            // small container.
             max_answers_bytes: 48 << 20,
             max_heavy_calls: cores.clamp(2, 8),
             max_reads: (4 * cores).clamp(8, 32),
-            // 4 MiB of JSON; code that gathers the results of other calls returns some hundred kilobytes.
+            // This makes 4 MiB of JSON. A contract that gathers the results of other calls returns
+            // a few hundred kilobytes.
             max_call_output_bytes: 2 << 20,
             call_gas_cap: 50_000_000,
-            // Time and the size of the response bound a search.
+            // Unlimited, because the time limit and the response size already bound a search.
             max_log_blocks: u64::MAX,
             max_logs: usize::MAX,
-            // The rest is left to HTTP.
+            // The last quarter of the connections is left to HTTP.
             max_websockets: max_connections / 4 * 3,
             max_subscription_lag: MAX_LAG,
             ping_interval: PING_INTERVAL,
@@ -191,9 +204,12 @@ impl Default for RpcLimits {
 pub trait NodeHandle: Send + Sync {
     /// Gossips a transaction that a client sent and the pool accepted. Must not block.
     fn announce(&self, tx: Tx);
-    /// The node's own view of itself.
+
+    /// Returns the node's own view of itself.
     fn status(&self) -> NodeSelfStatus;
-    /// The same with the node's conditions and its view of the chain, which cost more.
+
+    /// Returns the status including the node's conditions and its view of the chain, which cost
+    /// more to collect.
     fn full_status(&self) -> NodeSelfStatus {
         self.status()
     }
@@ -203,19 +219,24 @@ pub trait NodeHandle: Send + Sync {
         !self.status().syncing
     }
 
-    /// Highest head that a peer reported; for `eth_syncing`.
+    /// Returns the highest head that a peer has reported, for `eth_syncing`.
     fn highest_known(&self) -> Height;
-    /// Whether blocks that the node is to hold are still missing below its oldest one: it joined by the state of a peer.
+
+    /// Returns whether the node joined by state sync, and has yet to backfill blocks that it is
+    /// meant to hold.
     fn lacks_history(&self) -> bool;
+
     /// Returns the planned records that wait for a block.
     fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
         Vec::new()
     }
 
-    /// Adds approvals to a change of the validators that waits; invalid ones are ignored. Returns `false` when the
-    /// node is busy.
+    /// Adds approvals to a pending change of the validators, and ignores invalid approvals. Returns
+    /// `false` if the node is busy.
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool;
-    /// The key that an appointment names, or that of the genesis without one; `None` when the node does not obey it.
+
+    /// Returns the authority key that `appointment` names, or the key in the genesis if there is no
+    /// appointment. Returns `None` if the node does not obey that key.
     fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey>;
 
     /// Returns whether followers may sync from this node.
@@ -238,22 +259,23 @@ pub trait NodeHandle: Send + Sync {
         None
     }
 
-    /// Returns the record by which the chain has left this follower's blocks, so that its own followers learn of it.
+    /// Returns the epoch record by which the chain abandoned blocks that this follower holds. The
+    /// record is passed on to this node's own followers.
     fn abandoning_record(&self) -> Option<Arc<SignedRecord>> {
         None
     }
 }
 
-/// The parts of the node that the interface uses.
+/// The parts of the node that the JSON-RPC server uses.
 #[derive(Clone)]
 pub struct RpcContext {
     /// Blocks and state.
     pub chain: Chain,
-    /// Transactions that wait.
+    /// Pending transactions.
     pub txpool: TxPool,
     /// The rest of the node.
     pub node: Arc<dyn NodeHandle>,
-    /// Bounds.
+    /// Limits on the resources that clients use.
     pub limits: RpcLimits,
     /// Web pages that may call.
     pub origins: Origins,
@@ -280,21 +302,23 @@ struct Rpc {
     filters: Filters<broadcast::Receiver<Tx>>,
     tips: Mutex<TipCache>,
     connections: Arc<Connections>,
+    /// Permits for EVM calls and log searches.
     heavy: Arc<FairSemaphore>,
+    /// Permits for traces.
     traces: Arc<FairSemaphore>,
-    merged: Arc<FairSemaphore>,
+    merged_batch_permits: Arc<FairSemaphore>,
+    /// Permits for block reads.
     reads: Arc<FairSemaphore>,
     admissions: Arc<eth::send::Admissions>,
     burst_permits: Arc<tokio::sync::Semaphore>,
     unpaid_rule_gas: Mutex<eth::account_rules::UnpaidGas>,
-    bodies: BodyBudget,
+    body_budget: BodyBudget,
     params: ParamsBudget,
     /// Budget for answers.
     answers: Arc<AnswerBudget>,
     subscriptions: Subscriptions,
-    sockets: SocketServer,
-    /// Places of WebSocket connections.
-    websockets: Arc<SocketPlaces>,
+    websocket_server: SocketServer,
+    websocket_permits: Arc<SocketPlaces>,
     exports: export::Exports,
     followers: followers::Followers,
     /// Set on a follower.
@@ -308,16 +332,19 @@ struct Rpc {
 impl Rpc {
     fn new(context: RpcContext, closing: CancellationToken) -> Arc<Self> {
         let limits = &context.limits;
-        let (heavy, reads) = (limits.max_heavy_calls, limits.max_reads);
-        let bodies = BodyBudget::new(limits.max_bodies_bytes, 0);
+        let max_heavy_calls = limits.max_heavy_calls;
+        let max_reads = limits.max_reads;
+
+        let body_budget = BodyBudget::new(limits.max_bodies_bytes, 0);
         let connections = Connections::new(ConnectionLimits::total(limits.max_connections));
         let answers = AnswerBudget::new(limits.max_answers_bytes, Arc::clone(&connections));
-        let merged = FairSemaphore::new(merged::places(limits));
-        let websockets = SocketPlaces::new(limits.max_websockets);
+        let merged_batch_permits = FairSemaphore::new(merged::max_concurrent_batches(limits));
+
+        let websocket_permits = SocketPlaces::new(limits.max_websockets);
         let subscriptions = Subscriptions::new(Arc::clone(&answers), limits.max_subscription_lag);
-        let sockets = SocketServer::new(SocketConfig {
+        let websocket_server = SocketServer::new(SocketConfig {
             name: "node",
-            bodies: bodies.clone(),
+            bodies: body_budget.clone(),
             max_body_bytes: limits.max_body_bytes,
             body_timeout: limits.body_timeout,
             notifications: Arc::clone(&answers),
@@ -325,6 +352,7 @@ impl Rpc {
             ping_interval: limits.ping_interval,
             closing: closing.clone(),
         });
+
         let forwarder = |upstream| forward::Forwarder::new(upstream, context.txpool.clone());
         Arc::new(Self {
             followers: followers::Followers::new(limits),
@@ -334,19 +362,19 @@ impl Rpc {
             filters: Filters::default(),
             tips: Mutex::default(),
             connections,
-            heavy: FairSemaphore::new(heavy),
-            traces: FairSemaphore::new(heavy.div_ceil(2)),
-            merged,
-            reads: FairSemaphore::new(reads),
-            admissions: groups::Groups::new(heavy / 2, eth::send::admit),
+            heavy: FairSemaphore::new(max_heavy_calls),
+            traces: FairSemaphore::new(max_heavy_calls.div_ceil(2)),
+            merged_batch_permits,
+            reads: FairSemaphore::new(max_reads),
+            admissions: groups::Groups::new(max_heavy_calls / 2, eth::send::admit),
             burst_permits: eth::send::burst_permits(),
             unpaid_rule_gas: Mutex::default(),
-            bodies,
+            body_budget,
             params: ParamsBudget::new(),
             answers,
             subscriptions,
-            sockets,
-            websockets,
+            websocket_server,
+            websocket_permits,
             exports: export::Exports::new(),
             closing,
         })

@@ -13,7 +13,8 @@ use prometheus_client::{
 pub use self::reads::ReadTimes;
 use super::{ErrorKind, RpcError};
 
-/// Label for methods that do not exist, and for what is no call: clients choose these names, so they are no labels.
+/// The label for methods that do not exist, and for malformed calls. Clients choose such names
+/// freely, so the names themselves must not become labels.
 const UNKNOWN: &str = "unknown";
 
 /// Label of a method in the table of `dispatch`.
@@ -37,14 +38,14 @@ pub struct RpcMetrics {
     spans: Spans,
 }
 
-fn durations() -> Histogram {
+fn duration_histogram() -> Histogram {
     Histogram::new(CALL_BUCKETS)
 }
 
 impl Default for RpcMetrics {
     fn default() -> Self {
         Self {
-            durations: Family::new_with_constructor(durations),
+            durations: Family::new_with_constructor(duration_histogram),
             errors: Family::default(),
             reads: ReadTimes::default(),
             spans: Spans::default(),
@@ -53,7 +54,7 @@ impl Default for RpcMetrics {
 }
 
 impl RpcMetrics {
-    /// Adds the calls that hand in transactions to these spans.
+    /// Makes the calls that submit transactions record themselves in `spans`.
     pub fn traced_by(self, spans: Spans) -> Self {
         Self { spans, ..self }
     }
@@ -74,23 +75,25 @@ impl RpcMetrics {
         if is_known {
             self.reads.add(method, took);
         }
+
         let method = if is_known { method } else { UNKNOWN };
         let label = MethodLabel {
             method: method.to_owned(),
         };
         let histogram = self.durations.get_or_create(&label);
         histogram.observe(took.as_secs_f64());
+
         if let Some(error) = error {
-            self.failed(method, error);
+            self.count_error(method, error);
         }
     }
 
-    /// Counts what is no call.
+    /// Counts a call that could not be parsed.
     pub(super) fn unreadable(&self, error: &RpcError) {
-        self.failed(UNKNOWN, error);
+        self.count_error(UNKNOWN, error);
     }
 
-    fn failed(&self, method: &str, error: &RpcError) {
+    fn count_error(&self, method: &str, error: &RpcError) {
         let labels = ErrorLabels {
             method: method.to_owned(),
             code: error.code(),

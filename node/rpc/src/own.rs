@@ -20,7 +20,8 @@ use super::{
 
 /// `web3_clientVersion`, in the form that clients parse.
 pub(super) fn client_version(rpc: &RpcCall) -> Answer {
-    let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
+    let os = std::env::consts::OS;
+    let arch = std::env::consts::ARCH;
     let version = env!("CARGO_PKG_VERSION");
     rpc.json(&format!("Axolotl/v{version}/{os}-{arch}"))
 }
@@ -48,8 +49,8 @@ pub(super) fn syncing(rpc: &RpcCall) -> Answer {
     rpc.json(&sync_progress(rpc).unwrap_or(Value::Bool(false)))
 }
 
-/// Returns the progress of a node that is behind. One that is cut off counts too, or its clients
-/// would take old balances for current ones.
+/// Returns the sync progress if the node is behind. A node that is cut off counts as behind too, or
+/// its clients would mistake old balances for current ones.
 pub(super) fn sync_progress(rpc: &Rpc) -> Option<Value> {
     let node = &rpc.context.node;
     if node.is_current() {
@@ -70,7 +71,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     rpc.json(&minimal_status(&status))
 }
 
-/// Returns what a gateway reads of a status.
+/// Returns only the fields of a status that a gateway reads.
 pub(super) fn minimal_status(status: &NodeSelfStatus) -> Value {
     let mut minimal = json!({
         "peer_id": status.peer_id,
@@ -91,9 +92,10 @@ pub(super) fn minimal_status(status: &NodeSelfStatus) -> Value {
     minimal
 }
 
-/// `axolotl_getCommitCertificate`: the votes that make a block final; `null` for block 0, for blocks
-/// that are not there, and for one that a recovery or forced record adopted: the block above it carries
-/// that record.
+/// `axolotl_getCommitCertificate`: the votes that make a block final.
+///
+/// The result is `null` for block 0, for unknown blocks, and for a block that a recovery or forced
+/// record adopted. In that last case, the next block carries the record.
 pub(super) fn commit_certificate(rpc: &RpcCall, block: BlockParam) -> Answer {
     let certificate = match rpc.height(block)? {
         Some(height) => rpc.certificate_at(height)?,
@@ -125,8 +127,10 @@ pub(super) fn membership(rpc: &RpcCall) -> Answer {
     })
 }
 
-/// `axolotl_approveChange`: passes approvals of a planned record on to the validators. `true` when the node took them:
-/// which ones count is up to each validator. Anybody may call, since only the signatures matter.
+/// `axolotl_approveChange`: passes approvals of a planned record on to the validators.
+///
+/// The result is `true` if the node took the approvals; each validator decides which of them count.
+/// Anybody may call this method, because only the signatures matter.
 pub(super) fn approve_change(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let record: Hash = params.required(0)?;
@@ -137,6 +141,7 @@ pub(super) fn approve_change(rpc: &RpcCall, params: &Params<'_>) -> Answer {
             approvals.len()
         )));
     }
+
     rpc.json(&rpc.context.node.approve(record, approvals))
 }
 
@@ -146,10 +151,6 @@ pub(super) fn modules(rpc: &RpcCall) -> Answer {
     let names = [
         "axolotl", "debug", "erigon", "eth", "net", "ots", "rpc", "trace", "txpool", "web3",
     ];
-    rpc.json(
-        &names
-            .map(|name| (name, &version))
-            .into_iter()
-            .collect::<BTreeMap<_, _>>(),
-    )
+    let modules = BTreeMap::from(names.map(|name| (name, &version)));
+    rpc.json(&modules)
 }

@@ -11,15 +11,17 @@ use crate::{
     params::{MAX_DECODED_BYTES, Params},
 };
 
-/// Bytes for all calls together: two of the largest.
+/// The budget for all calls together: enough for two calls with the largest parameters.
 const BUDGET_BYTES: usize = 2 * MAX_DECODED_BYTES as usize;
-/// Parameters up to this size, about a hundred values, are outside of the budget, so that usual calls never wait for it.
+/// Parameters up to this size, about a hundred values, are not charged to the budget, so that
+/// ordinary calls never wait for it.
 const FREE_DECODED_BYTES: u32 = 16 << 10;
 
-/// Memory for decoded parameters. The budget for bodies does not bound it: the three bytes `{},` decode to several hundred.
+/// Bounds the memory for decoded parameters. The budget for request bodies is not enough for that,
+/// because the three bytes `{},` decode to several hundred.
 pub(crate) struct ParamsBudget {
-    bytes: Semaphore,
-    /// One call at a time waits for bytes, each address in turn.
+    free_bytes: Semaphore,
+    /// Lets one call at a time wait for `free_bytes`, each client address in turn.
     queue: Arc<FairSemaphore>,
 }
 
@@ -27,7 +29,7 @@ impl ParamsBudget {
     /// Creates a budget of which nothing is in use.
     pub(crate) fn new() -> Self {
         Self {
-            bytes: Semaphore::new(BUDGET_BYTES),
+            free_bytes: Semaphore::new(BUDGET_BYTES),
             queue: FairSemaphore::new(1),
         }
     }
@@ -45,8 +47,9 @@ impl ParamsBudget {
         if bytes <= FREE_DECODED_BYTES {
             return Ok(None);
         }
+
         let _turn = self.queue.take(client).await;
-        let permit = self.bytes.acquire_many(bytes).await;
+        let permit = self.free_bytes.acquire_many(bytes).await;
         Ok(Some(permit.expect("the semaphore is never closed")))
     }
 }

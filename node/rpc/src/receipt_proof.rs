@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Answer, call::RpcCall, error::RpcError, params::Count, state::unreadable};
 
-/// A [`ProofQuery`] whose heights may also be quantities.
+/// A [`ProofQuery`] whose heights may also be hexadecimal quantities.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Options {
@@ -18,30 +18,30 @@ pub(super) struct Options {
     below: Option<Count>,
 }
 
-/// Returns the page; `null` until the transaction is final.
+/// Returns one page of the proof, or `null` until the transaction is final.
 pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
     let Some((height, index)) = rpc.find_transaction(hash)? else {
         return rpc.json(&Value::Null);
     };
+
     let [trusted_block, after, below] = [options.trusted_block, options.after, options.below]
         .map(|given| given.map(|Count(height)| Height(height)));
-    let (origin, head) = (rpc.origin_height(), rpc.head_height());
+    let origin = rpc.origin_height();
+    let head = rpc.head_height();
     if let Some(trusted) = trusted_block.filter(|trusted| !(origin..=head).contains(&trusted.0)) {
         let message =
             format!("trusted block {trusted} not found: this chain has blocks {origin} to {head}");
         return Err(RpcError::server(message).because(BLOCK_NOT_HELD));
     }
-    match prove(
-        rpc.chain(),
-        (Height(height), index),
-        ProofQuery {
-            trusted_block,
-            blocks_known_up_to: after,
-            headers_known_down_to: below,
-        },
-    ) {
+
+    let query = ProofQuery {
+        trusted_block,
+        blocks_known_up_to: after,
+        headers_known_down_to: below,
+    };
+    match prove(rpc.chain(), (Height(height), index), query) {
         Ok(page) => rpc.json(&page),
-        // With this reason a gateway asks another node.
+        // The reason `BLOCK_NOT_HELD` makes a gateway ask another node.
         Err(why @ (ReceiptUnprovable::NotHeld(_) | ReceiptUnprovable::NoGenesis)) => {
             Err(RpcError::server(why.to_string()).because(BLOCK_NOT_HELD))
         }

@@ -1,4 +1,4 @@
-//! Epoch records, for those who approve or audit them.
+//! The methods that return epoch records, for the people who approve or audit them.
 
 use std::sync::Arc;
 
@@ -14,23 +14,26 @@ use serde::Serialize;
 
 use super::{Answer, RpcError, call::RpcCall};
 
-/// Most records in one answer. Each takes a binary search among the blocks that begin epochs.
-const PAGE_RECORDS: usize = 64;
+/// The most records in one answer. Each takes a binary search among the blocks that begin epochs.
+const MAX_PAGE_RECORDS: usize = 64;
 
 /// An entry of the history.
 #[derive(Serialize)]
-struct Entry {
+struct HistoryEntry {
     #[serde(flatten)]
     change: PastEpochChange,
-    /// In the first entry of a page: the record before it. No other call returns the validators of the genesis.
+    /// The preceding record, set only in the first entry of a page. No other call returns the
+    /// validators of the genesis.
     #[serde(skip_serializing_if = "Option::is_none")]
     predecessor: Option<EpochRecord>,
 }
 
-/// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list is the end.
+/// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list
+/// marks the end of the history.
 pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
-    let (mut page, mut bytes) = (Vec::new(), 0);
-    while page.len() < PAGE_RECORDS
+    let mut page = Vec::new();
+    let mut bytes = 0;
+    while page.len() < MAX_PAGE_RECORDS
         && bytes < MAX_RECORD_BYTES
         && let Some(change) = rpc
             .chain()
@@ -40,52 +43,57 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
     {
         after = change.signed_record.record.number;
         bytes += change.signed_record.size();
-        page.push(Entry {
+        page.push(HistoryEntry {
             predecessor: page.is_empty().then(|| change.predecessor_record.clone()),
-            change: past(rpc.chain().spec(), change),
+            change: describe_change(rpc.chain().spec(), change),
         });
     }
     rpc.json(&page)
 }
 
-fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
+/// Converts an epoch change to its API form, with a description and the list of its approvers.
+fn describe_change(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     let EpochChange {
         predecessor_record: predecessor,
         signed_record: signed,
         last_height_before_epoch: height,
         timestamp,
     } = change;
-    let (chain, offline, record) = (
-        &spec.chain,
-        spec.authorities.offline_keys.as_ref(),
-        &signed.record,
-    );
-    let old = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum_rule);
-    let mut approved_by = approvers(chain, offline, &old, &signed);
+    let chain = &spec.chain;
+    let offline_keys = spec.authorities.offline_keys.as_ref();
+    let record = &signed.record;
+    let old_set = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum_rule);
+
+    // If a record changes the charter without approvals of its own, list the approvers of its
+    // appointment instead.
+    let mut approved_by = approvers(chain, offline_keys, &old_set, &signed);
     if let Some(appointment) = &signed.appointment
         && approved_by.is_empty()
-        && record.charter() != old.charter()
+        && record.charter() != old_set.charter()
     {
-        approved_by = appointment_approvers(chain, offline, &old, appointment);
+        approved_by = appointment_approvers(chain, offline_keys, &old_set, appointment);
     }
+
     PastEpochChange {
         epoch: record.number,
         last_height_before_epoch: height,
         timestamp,
         record_hash: record.hash(chain),
         motion_hash: record.motion().map(|_| record.approval_hash(chain)),
-        change_description: describe(&old, record),
+        change_description: describe(&old_set, record),
         approved_by,
         signed_record: signed,
     }
 }
 
-/// `axolotl_status` with the node's conditions, its view of the chain, and the record of each change that waits.
+/// `axolotl_status` in full: with the node's conditions, its view of the chain, and the record of
+/// each pending change.
 pub(super) fn status(rpc: &RpcCall) -> Answer {
-    let (chain, node) = (rpc.chain(), &rpc.context.node);
+    let chain = rpc.chain();
+    let node = &rpc.context.node;
     let spec = chain.spec();
     let mut status = node.full_status();
-    let waiting = node.waiting_records();
+    let pending_records = node.waiting_records();
     let head = chain.head();
     let params = chain
         .params()
@@ -93,7 +101,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         .as_of(head.height().next());
 
     let mut reviews = Vec::new();
-    for signed in waiting {
+    for signed in pending_records {
         let Some(predecessor_record) = predecessor_of(chain, &signed.record)? else {
             continue;
         };
@@ -109,7 +117,8 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
         });
     }
 
-    // A change that has ended since the status was taken is left out.
+    // Attach the review data to each pending change. A change that has ended since the status was
+    // taken has none, and is left out.
     status.pending_records.retain_mut(|change| {
         let is_of_change = |review: &&OfflineRecordReviewData| {
             review.signed_record.record.approval_hash(&spec.chain) == change.record_hash
@@ -120,8 +129,10 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     rpc.json(&status)
 }
 
-/// Returns the record that `record` succeeds, unless `record` can no longer take effect. A motion
-/// can, even if it succeeds an earlier epoch of the governance in force.
+/// Returns the record that `record` succeeds, or `None` if `record` can no longer take effect.
+///
+/// A record must normally succeed the record in force. A motion may succeed an earlier epoch, as
+/// long as the governance that it amends is still in force.
 fn predecessor_of(chain: &Chain, record: &EpochRecord) -> Result<Option<EpochRecord>, RpcError> {
     let in_force = Arc::clone(&chain.head().validators);
     let is_motion_open = record

@@ -5,7 +5,7 @@ use crate::{answers::AnswerBuffer, error::RpcError};
 /// Appends the answer to one call.
 ///
 /// # Errors
-/// When the budget for answers is in use.
+/// When the memory budget for answers is exhausted.
 pub(crate) fn write(
     reply: &mut AnswerBuffer,
     id: &str,
@@ -13,6 +13,7 @@ pub(crate) fn write(
 ) -> Result<(), RpcError> {
     reply.push(b"{\"jsonrpc\":\"2.0\",\"id\":")?;
     reply.push(id.as_bytes())?;
+
     match result {
         Ok(result) => {
             reply.push(b",\"result\":")?;

@@ -1,6 +1,7 @@
-//! `GET /snapshot`: streams a snapshot file of the running chain to the registry, for a backup (decision 44).
+//! `GET /snapshot`: streams a snapshot file of the running chain to the registry, for a backup
+//! (decision 44).
 //!
-//! One export runs at a time, and keeps to the ticket's share of a core.
+//! One export runs at a time, and uses no more CPU than the request's ticket allows.
 
 use std::{
     io::{self, Write},
@@ -23,9 +24,10 @@ use super::{
     export::{CHUNK_BYTES, Outlet, start},
 };
 
-/// Time for a checkpoint of the head, after which the last one is exported: about as long as that is old at most.
+/// How long an export waits for a checkpoint of the head, before it exports the previous checkpoint
+/// instead. This is about the greatest age that the previous checkpoint can have.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval at which that checkpoint is looked for.
+/// How often a waiting export checks whether the head's checkpoint has been written.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Answers one request.
@@ -35,36 +37,41 @@ pub(super) async fn stream(
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let places = &rpc.exports.snapshots;
-    start(&rpc, connection.as_ref(), &headers, places, export).into_response()
+    let permits = &rpc.exports.snapshots;
+    start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 
-/// Writes a snapshot that includes the present head, so that it holds every transaction that this node has acknowledged.
+/// Writes a snapshot that includes the current head, and thus every transaction that this node has
+/// acknowledged.
 fn export(
     chain: &Chain,
     ticket: &SnapshotReadTicket,
     outlet: &Outlet,
 ) -> Result<(), SnapshotFileError> {
-    let (head, deadline) = (chain.head().height(), Instant::now() + CHECKPOINT_TIMEOUT);
+    let head = chain.head().height();
+    let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
     while !chain.checkpoints().request(head)? && Instant::now() < deadline {
-        let paused = outlet.pause(CHECKPOINT_INTERVAL);
-        paused.map_err(SnapshotFileError::Write)?;
+        outlet
+            .pause(CHECKPOINT_INTERVAL)
+            .map_err(SnapshotFileError::Write)?;
     }
+
     let cycle = DutyCycle::new(ticket.max_cpu_percent);
-    let contents = chain
-        .snapshots()
-        .stream(&mut Throttled { outlet, cycle }, ticket.includes_old_blocks)?;
+    let contents = chain.snapshots().stream(
+        &mut ThrottledWriter { outlet, cycle },
+        ticket.includes_old_blocks,
+    )?;
     tracing::info!(height = %contents.height, "served a backup");
     Ok(())
 }
 
-/// Pauses the export between its writes.
-struct Throttled<'a> {
+/// A writer that pauses between writes, to keep the export within its share of the CPU.
+struct ThrottledWriter<'a> {
     outlet: &'a Outlet,
     cycle: DutyCycle,
 }
 
-impl Write for Throttled<'_> {
+impl Write for ThrottledWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(CHUNK_BYTES);
         self.cycle.rest(|pause| {

@@ -61,21 +61,22 @@ impl BlockSource for RpcCall {
     }
 
     async fn poll_pool(&self, cursor: &mut Receiver<Tx>, full: bool) -> Answer {
-        let mut new = Vec::new();
-        while new.len() < MAX_CHANGES {
+        let mut new_txs = Vec::new();
+        while new_txs.len() < MAX_CHANGES {
             match cursor.try_recv() {
-                Ok(tx) => new.push(tx),
-                // A client that polls too seldom misses the oldest ones.
+                Ok(tx) => new_txs.push(tx),
+                // A client that polls too seldom misses the oldest transactions.
                 Err(TryRecvError::Lagged(_)) => {}
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        match full {
-            true => {
-                self.read(move |rpc| rpc.json(&convert::Pending(&new)))
-                    .await
-            }
-            false => self.json(&new.iter().map(|tx| tx.hash()).collect::<Vec<B256>>()),
+
+        if full {
+            self.read(move |rpc| rpc.json(&convert::Pending(&new_txs)))
+                .await
+        } else {
+            let hashes: Vec<B256> = new_txs.iter().map(|tx| tx.hash()).collect();
+            self.json(&hashes)
         }
     }
 }

@@ -13,26 +13,28 @@ use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
 
 use super::{Rpc, error::RpcError, params::BlockParam};
 
-/// geth's message while it does not know all transactions yet. web3.py goes on waiting for a receipt when it reads this.
-const INDEXING: &str = "transaction indexing is in progress";
+/// geth's message for a lookup while its transaction index is incomplete. On this message, web3.py
+/// keeps waiting for a receipt.
+const INDEXING_MESSAGE: &str = "transaction indexing is in progress";
 
 /// The state after one block.
 pub(super) struct View {
     /// Height of the block.
     pub(super) height: u64,
-    /// The block's header, or what a client wants in its place.
+    /// The block's header, possibly with a client's overrides.
     pub(super) header: Header,
-    /// State after it.
+    /// The state after the block.
     pub(super) state: Arc<dyn FlatState>,
 }
 
-/// An account in a state; `None` when it does not exist.
+/// Reads an account from a state. Returns `None` if the account does not exist.
 pub(super) fn account_in(
     state: &dyn FlatState,
     address: &Address,
 ) -> Result<Option<Account>, RpcError> {
-    let account = state.account(&account_key(address));
-    account.map_err(RpcError::internal)
+    state
+        .account(&account_key(address))
+        .map_err(RpcError::internal)
 }
 
 /// Returns the error for a block that could not be read.
@@ -47,17 +49,18 @@ pub(super) fn unreadable(error: StorageError) -> RpcError {
 }
 
 impl Rpc {
-    /// Height of the head: nothing above it is visible.
+    /// Returns the height of the head. Nothing above it is visible.
     pub(super) fn head_height(&self) -> u64 {
         self.chain().head().header.number
     }
 
-    /// Height of the genesis block: no node has anything below it.
+    /// Returns the height of the genesis block. No node has anything below it.
     pub(super) fn origin_height(&self) -> u64 {
         self.chain().origin().height().0
     }
 
-    /// Refuses a height of the chain that this one continues.
+    /// Refuses a height below the genesis block, which belongs to the chain that this one
+    /// continues.
     pub(super) fn check_origin(&self, height: u64) -> Result<(), RpcError> {
         let origin = self.origin_height();
         if height >= origin {
@@ -69,7 +72,7 @@ impl Rpc {
         Err(RpcError::server(message).because(BLOCK_NOT_HELD))
     }
 
-    /// Height of a block; `None` when there is no such block, or none yet.
+    /// Returns the height of a block, or `None` if the block is unknown or above the head.
     pub(super) fn height(&self, block: BlockParam) -> Result<Option<u64>, RpcError> {
         let head = self.head_height();
         let height = match block {
@@ -83,12 +86,13 @@ impl Rpc {
         Ok(height.filter(|height| *height <= head))
     }
 
-    /// Height of the block with this hash.
+    /// Returns the height of the block with this hash.
     ///
     /// # Errors
-    /// When the hash is unknown, and may be that of a block which this node still fetches.
+    /// When the hash is unknown, and may be that of a block which this node has yet to backfill.
     fn height_of(&self, hash: &B256) -> Result<Option<u64>, RpcError> {
-        // Read before the lookup: the last of the older blocks may arrive meanwhile.
+        // Read this flag before the lookup. Otherwise backfill could finish between the two reads,
+        // and a block that has just arrived would be reported as unknown.
         let lacks_history = self.context.node.lacks_history();
         let found = self.chain().height_of(hash).map_err(RpcError::internal)?;
         if found.is_none() && lacks_history {
@@ -101,17 +105,17 @@ impl Rpc {
         Ok(found.map(|height| height.0))
     }
 
-    /// A visible block by height.
+    /// Returns the block at `height`, or `None` if that is above the head.
     pub(super) fn block_at(&self, height: u64) -> Result<Option<Arc<StoredBlock>>, RpcError> {
-        self.held(height, Chain::block)
+        self.read_visible(height, Chain::block)
     }
 
-    /// As [`Self::block_at`], for a call that needs only parts of the block.
+    /// Returns a reader for a call that needs only parts of the block. See [`Self::block_at`].
     pub(super) fn reader_at(&self, height: u64) -> Result<Option<BlockReader>, RpcError> {
-        self.held(height, BlockReader::new)
+        self.read_visible(height, BlockReader::new)
     }
 
-    /// As [`Self::block_at`], for the verified certificate of the block.
+    /// Returns the verified certificate of the block at `height`. See [`Self::block_at`].
     pub(super) fn certificate_at(
         &self,
         height: u64,
@@ -120,11 +124,12 @@ impl Rpc {
             Some(_) => chain.certificate(height).map(Some),
             None => Ok(None),
         };
-        Ok(self.held(height, read)?.flatten())
+        Ok(self.read_visible(height, read)?.flatten())
     }
 
-    /// Reads a visible block; one that is damaged or was pruned is an error.
-    fn held<T>(
+    /// Reads a block with `read`. Returns `None` above the head, and an error for a block that is
+    /// damaged or was pruned.
+    fn read_visible<T>(
         &self,
         height: u64,
         read: impl FnOnce(&Chain, Height) -> Result<Option<T>, StorageError>,
@@ -133,6 +138,7 @@ impl Rpc {
             return Ok(None);
         }
         self.check_origin(height)?;
+
         let block = read(self.chain(), Height(height)).map_err(unreadable)?;
         if block.is_none() && height < self.chain().oldest_block().0 {
             return Err(self.not_held(height));
@@ -140,13 +146,13 @@ impl Rpc {
         Ok(block)
     }
 
-    /// A block that is known to be at or below the head.
+    /// Returns a block that is known to be at or below the head.
     pub(super) fn final_block(&self, height: u64) -> Result<Arc<StoredBlock>, RpcError> {
         self.block_at(height)?
             .ok_or_else(|| RpcError::internal("a final block is missing"))
     }
 
-    /// The error for a block that is older than those that this node has.
+    /// Returns the error for a block that is older than this node's oldest.
     pub(super) fn not_held(&self, height: u64) -> RpcError {
         let message = format!(
             "block {height} is not available: this node has blocks {} to {}; older ones were pruned, or are being backfilled: \
@@ -157,24 +163,23 @@ impl Rpc {
         RpcError::server(message).because(BLOCK_NOT_HELD)
     }
 
-    /// geth's error for an unknown hash.
+    /// Returns geth's error for an unknown hash.
     pub(super) fn not_found(&self, message: String) -> RpcError {
         self.maybe_pruned(RpcError::server(message))
     }
 
-    /// Marks the error for an unknown hash where this node has dropped older blocks: another one may know it.
+    /// Adds the reason `BLOCK_NOT_HELD` to the error for an unknown hash if this node lacks older
+    /// blocks, because another node may know the hash.
     pub(super) fn maybe_pruned(&self, error: RpcError) -> RpcError {
-        match self
-            .chain()
-            .origin()
-            .is_history_complete(self.chain().oldest_block())
-        {
-            true => error,
-            false => error.because(BLOCK_NOT_HELD),
+        let chain = self.chain();
+        if chain.origin().is_history_complete(chain.oldest_block()) {
+            error
+        } else {
+            error.because(BLOCK_NOT_HELD)
         }
     }
 
-    /// A visible block.
+    /// Returns a block, or `None` if it is unknown or above the head.
     pub(super) fn block(&self, block: BlockParam) -> Result<Option<Arc<StoredBlock>>, RpcError> {
         match self.height(block)? {
             Some(height) => self.block_at(height),
@@ -182,22 +187,22 @@ impl Rpc {
         }
     }
 
-    /// Returns the heights and indexes at which a final transaction may be, without reading a block.
+    /// Returns the heights and indexes at which a final transaction may be. Reads no block.
     pub(super) fn possible_positions(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
-        let mut places = self
+        let mut positions = self
             .chain()
             .indexes()
             .possible_positions(hash)
             .map_err(RpcError::internal)?;
         let head = self.head_height();
-        places.retain(|(height, _)| height.0 <= head);
-        Ok(places)
+        positions.retain(|(height, _)| height.0 <= head);
+        Ok(positions)
     }
 
     /// Returns the block of a final transaction, and its index there.
     ///
     /// # Errors
-    /// When it may be in a block that is damaged or was pruned.
+    /// When the transaction may be in a block that is damaged or was pruned.
     pub(super) fn final_transaction(
         &self,
         hash: &B256,
@@ -209,15 +214,16 @@ impl Rpc {
             .map_err(unreadable)?
         {
             TransactionLookup::Found(block, index) => {
-                Ok((block.header().number <= self.head_height()).then_some((block, index)))
+                let is_visible = block.header().number <= self.head_height();
+                Ok(is_visible.then_some((block, index)))
             }
             TransactionLookup::NotHeld(height) => Err(self.not_held(height.0)),
             TransactionLookup::Unknown => Ok(None),
         }
     }
 
-    /// As [`Self::final_transaction`], for a client that looks a transaction up. `None` means that it waits, or that there is
-    /// none.
+    /// Looks up a transaction for a client. Unlike with [`Self::final_transaction`], `None` means
+    /// that the transaction is pending or does not exist, never that it awaits backfill.
     pub(super) fn read_transaction(
         &self,
         hash: &B256,
@@ -225,7 +231,7 @@ impl Rpc {
         self.unless_indexing(hash, || self.final_transaction(hash))
     }
 
-    /// As [`Self::read_transaction`], with the height in place of the block.
+    /// Looks up a transaction like [`Self::read_transaction`], and returns its height and index.
     pub(super) fn find_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
         let found = self.read_transaction(hash)?;
         Ok(found.map(|(block, index)| (block.header().number, index)))
@@ -234,54 +240,59 @@ impl Rpc {
     /// Runs the lookup of a transaction.
     ///
     /// # Errors
-    /// When the hash is unknown, and may be that of a transaction in a block which this node still fetches. The pool is asked
-    /// first, so that a client that polls for a transaction which it sent here never gets this error.
+    /// When the hash is unknown, and may be that of a transaction in a block which this node has
+    /// yet to backfill. The txpool is checked first, so that a client never gets this error while
+    /// it polls for a transaction that it sent here.
     pub(super) fn unless_indexing<T>(
         &self,
         hash: &B256,
         look_up: impl FnOnce() -> Result<Option<T>, RpcError>,
     ) -> Result<Option<T>, RpcError> {
-        // Both read before the lookup: a transaction leaves the pool after its block is there.
-        let is_new = || match &self.forwarder {
+        // Check the backfill and the txpool before the lookup. A transaction leaves the txpool only
+        // after its block is stored, so in this order it cannot be missed in both places.
+        let is_recently_submitted = || match &self.forwarder {
             Some(forwarder) => forwarder.has_sent(hash),
             None => self.context.txpool.knows(hash),
         };
-        let may_be_missing = self.context.node.lacks_history() && !is_new();
+        let may_be_missing = self.context.node.lacks_history() && !is_recently_submitted();
+
         match look_up()? {
             None if may_be_missing => {
-                Err(RpcError::server(INDEXING.to_owned()).because(BLOCK_NOT_HELD))
+                Err(RpcError::server(INDEXING_MESSAGE.to_owned()).because(BLOCK_NOT_HELD))
             }
             found => Ok(found),
         }
     }
 
-    /// The state after a block that must exist and be recent. Unlike [`Self::view`] this reads no block, which would hold
-    /// up the other clients of the same thread.
+    /// Returns the state after a block, which must exist and be recent. Unlike [`Self::view`], this
+    /// reads no block, because that would hold up the other clients of the same thread.
     pub(super) fn state(&self, block: BlockParam) -> Result<Arc<dyn FlatState>, RpcError> {
         let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
-        let is_held = height == self.origin_height() || height >= self.chain().oldest_block().0;
+        let is_block_held =
+            height == self.origin_height() || height >= self.chain().oldest_block().0;
         let state = self.chain().state(Height(height));
-        state.map_err(|why| match is_held {
-            true => no_state(why),
-            false => self.not_held(height),
+        state.map_err(|why| {
+            if is_block_held {
+                no_state(why)
+            } else {
+                self.not_held(height)
+            }
         })
     }
 
-    /// Header and state of a block that must exist and be recent.
+    /// Returns the header and state of a block, which must exist and be recent.
     pub(super) fn view(&self, block: BlockParam) -> Result<View, RpcError> {
         let head = self.chain().head();
         let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
-        // The head's header is at hand: most calls are about it, and need no block read.
+
+        // Most calls are about the head, whose header is in memory, so they need not read a block.
         let header = if height == head.header.number {
             head.header.clone()
         } else {
-            let stored = self.block_at(height)?;
-            stored
-                .ok_or_else(|| unknown_block(block))?
-                .block
-                .header
-                .clone()
+            let stored = self.block_at(height)?.ok_or_else(|| unknown_block(block))?;
+            stored.block.header.clone()
         };
+
         let state = self.chain().state(Height(height)).map_err(no_state)?;
         Ok(View {
             height,
@@ -290,7 +301,8 @@ impl Rpc {
         })
     }
 
-    /// The error for a state that could not be read: it may have been dropped while a call was reading it.
+    /// Returns the error for a failed state read. The failure is not an internal error if the state
+    /// was pruned while the call was reading it.
     pub(super) fn state_failed(&self, view: &View, cause: StateError) -> RpcError {
         match self.chain().state(Height(view.height)) {
             Err(why) => no_state(why),

@@ -1,5 +1,7 @@
-//! A gateway's probe as a stream, so that the gateway need not poll. A line is the minimal status if that has changed, and
-//! empty otherwise: a gateway takes silence for a hang.
+//! Streams the node's status to a gateway, so that the gateway need not poll.
+//!
+//! A line holds the minimal status if the status has changed. Otherwise an empty line is sent,
+//! because a gateway would take silence for a hung node.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -21,18 +23,20 @@ use super::{
 
 const METHOD: &str = "axolotl_status";
 const CONTENT_TYPE: &str = "application/x-ndjson";
-/// Interval between lines; a gateway waits 500 ms for one.
+/// The time between two lines. A gateway waits 500 ms for each line.
 const LINE_INTERVAL: Duration = Duration::from_millis(400);
-/// Lines of one stream, about a minute: a token may have expired by then.
+/// A stream ends after this many lines, about a minute, because the client's token may have
+/// expired.
 const MAX_LINES: usize = 150;
 
 /// Returns whether a client can read the stream.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
-    let accepted = headers.get(header::ACCEPT);
-    accepted.is_some_and(|kind| kind == CONTENT_TYPE)
+    headers
+        .get(header::ACCEPT)
+        .is_some_and(|kind| kind == CONTENT_TYPE)
 }
 
-/// Returns the stream, if the body is a call for the status that the client may make.
+/// Returns the stream, if the body is a single status call and the client is allowed to make it.
 pub(super) fn answer(rpc: &Arc<Rpc>, grant: &Grant, body: &[u8]) -> Option<Response> {
     let Calls::Single(call) = envelope::parse(body, 1).ok()? else {
         return None;
@@ -42,26 +46,33 @@ pub(super) fn answer(rpc: &Arc<Rpc>, grant: &Grant, body: &[u8]) -> Option<Respo
         return None;
     }
     grant.count(true);
+
     let node = Arc::clone(&rpc.context.node);
-    let lines = stream::unfold(None, move |sent: Option<Value>| {
+    let lines = stream::unfold(None, move |last_status: Option<Value>| {
         let node = Arc::clone(&node);
         async move {
-            if sent.is_some() {
+            if last_status.is_some() {
                 sleep(LINE_INTERVAL).await;
             }
+
             let status = own::minimal_status(&node.status());
-            let line = match sent.as_ref() == Some(&status) {
-                true => "\n".to_owned(),
-                false => format!("{status}\n"),
+            let line = if last_status.as_ref() == Some(&status) {
+                "\n".to_owned()
+            } else {
+                format!("{status}\n")
             };
             Some((Ok::<_, Infallible>(line), Some(status)))
         }
     });
-    let (closing, grant) = (rpc.closing.clone(), grant.clone());
+
+    // End the stream early if the node shuts down, or the client loses the right to the method.
+    let closing = rpc.closing.clone();
+    let grant = grant.clone();
     let ended = async move {
         let withdrawn = grant.withdrawn(Some(METHOD));
         closing.run_until_cancelled(withdrawn).await
     };
+
     let body = Body::from_stream(lines.take(MAX_LINES).take_until(ended));
     Some(([(header::CONTENT_TYPE, CONTENT_TYPE)], body).into_response())
 }

@@ -9,80 +9,87 @@ use crate::{
     error::RpcError,
 };
 
-/// Smallest step in which the memory of a trace grows, bytes: one lock of the budget for some hundred steps of the EVM.
-const TRACE_STEP_BYTES: usize = 256 << 10;
+/// The smallest amount that a trace reserves at a time. The budget is then locked only once in
+/// several hundred steps of the EVM.
+const MIN_RESERVATION_BYTES: usize = 256 << 10;
 
-/// Memory for what an answer is made from, taken out of the budget as it grows.
+/// Accounts for the data from which an answer is built, and reserves more of the budget for answers
+/// as that data grows.
 pub(super) struct GrowingMemory {
     budget: Arc<AnswerBudget>,
     max_bytes: usize,
-    state: RefCell<Growth>,
+    usage: RefCell<MemoryUsage>,
     /// The struct logs of the running transaction.
-    steps: RefCell<AnswerBuffer>,
+    struct_logs: RefCell<AnswerBuffer>,
 }
 
 #[derive(Default)]
-struct Growth {
-    used: usize,
-    held: usize,
-    permits: Vec<Reserved>,
-    /// Why the last bytes were refused.
-    refused: Option<RpcError>,
+struct MemoryUsage {
+    used_bytes: usize,
+    reserved_bytes: usize,
+    reservations: Vec<Reserved>,
+    /// Why the last request for memory was refused.
+    last_refusal: Option<RpcError>,
 }
 
 impl GrowingMemory {
-    /// Nothing so far, and never more than `max_bytes`.
+    /// Starts with no memory in use. Usage may grow up to `max_bytes`.
     pub(super) fn new(budget: &Arc<AnswerBudget>, max_bytes: usize, steps: AnswerBuffer) -> Self {
         Self {
             budget: Arc::clone(budget),
             max_bytes,
-            state: RefCell::default(),
-            steps: RefCell::new(steps),
+            usage: RefCell::default(),
+            struct_logs: RefCell::new(steps),
         }
     }
 
-    /// Notes that what was made so far exists no more.
+    /// Records that the data built so far has been dropped. Its reservations are kept for reuse.
     pub(super) fn clear(&self) {
-        self.state.borrow_mut().used = 0;
+        self.usage.borrow_mut().used_bytes = 0;
     }
 
     /// Returns the struct logs so far, and continues in an empty buffer.
     pub(super) fn swap_steps(&self, empty: AnswerBuffer) -> AnswerBuffer {
-        self.steps.replace(empty)
+        self.struct_logs.replace(empty)
     }
 
-    /// Why there were not enough bytes.
+    /// Returns the error that explains why memory was refused.
     pub(super) fn refusal(&self) -> RpcError {
-        let refused = self.state.borrow_mut().refused.take();
-        refused.unwrap_or_else(RpcError::response_too_large)
+        let refusal = self.usage.borrow_mut().last_refusal.take();
+        refusal.unwrap_or_else(RpcError::response_too_large)
     }
 }
 
 impl StepSink for GrowingMemory {
     fn append(&self, json: &str) -> bool {
-        let pushed = self.steps.borrow_mut().push(json.as_bytes());
-        pushed
-            .map_err(|error| self.state.borrow_mut().refused = Some(error))
-            .is_ok()
+        let pushed = self.struct_logs.borrow_mut().push(json.as_bytes());
+        match pushed {
+            Ok(()) => true,
+            Err(error) => {
+                self.usage.borrow_mut().last_refusal = Some(error);
+                false
+            }
+        }
     }
 }
 
 impl TraceMemory for GrowingMemory {
     fn take(&self, bytes: usize) -> bool {
-        let mut state = self.state.borrow_mut();
-        state.used = state.used.saturating_add(bytes);
-        if state.used > self.max_bytes {
+        let mut usage = self.usage.borrow_mut();
+        usage.used_bytes = usage.used_bytes.saturating_add(bytes);
+        if usage.used_bytes > self.max_bytes {
             return false;
         }
-        if state.used > state.held {
-            let more = (state.used - state.held).max(TRACE_STEP_BYTES);
-            match self.budget.reserve(more) {
-                Ok(permit) => {
-                    state.held += more;
-                    state.permits.push(permit);
+
+        if usage.used_bytes > usage.reserved_bytes {
+            let extra_bytes = (usage.used_bytes - usage.reserved_bytes).max(MIN_RESERVATION_BYTES);
+            match self.budget.reserve(extra_bytes) {
+                Ok(reservation) => {
+                    usage.reserved_bytes += extra_bytes;
+                    usage.reservations.push(reservation);
                 }
                 Err(error) => {
-                    state.refused = Some(error);
+                    usage.last_refusal = Some(error);
                     return false;
                 }
             }

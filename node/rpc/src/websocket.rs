@@ -1,4 +1,5 @@
-//! The node behind a WebSocket connection. Calls take the same path as over HTTP, with the same limits.
+//! Answers the calls of a WebSocket connection, and feeds its subscriptions. Calls take the same
+//! path as over HTTP, with the same limits.
 
 use std::{sync::Arc, time::Instant};
 
@@ -71,7 +72,8 @@ impl Backend for Socket {
     }
 }
 
-/// Returns the message with the front's answer; `None` if the body held only notifications.
+/// Converts the front's HTTP response to a WebSocket message. Returns `None` if the request held
+/// only notifications.
 async fn message_of(response: Response) -> Option<Message> {
     if response.status() == StatusCode::NO_CONTENT {
         return None;
@@ -138,9 +140,10 @@ impl EventSource for Socket {
     }
 
     fn notify_transaction(tx: &Tx, full: bool, out: &mut Notifier) -> Result<(), RpcError> {
-        match full {
-            true => out.push(&convert::pending(tx)),
-            false => out.push(&tx.hash()),
+        if full {
+            out.push(&convert::pending(tx))
+        } else {
+            out.push(&tx.hash())
         }
     }
 

@@ -1,7 +1,9 @@
-//! Traces yield the processor, and pause when another thread needed it: votes then find an idle core.
+//! Makes traces yield the CPU regularly, and pause if another thread needed it, so that consensus
+//! votes find an idle core.
 //!
-//! A low thread priority does not achieve that (median finality of 18 ms at niceness 19, 11 ms with pauses), and lets the kernel suspend a
-//! trace that holds a read lock on the state. A trace yields between two instructions, where it holds no lock.
+//! A low thread priority does not achieve that: median finality is 18 ms at niceness 19, and 11 ms
+//! with pauses. A low priority also lets the kernel suspend a trace that holds a read lock on the
+//! state, whereas a trace yields between two instructions, where it holds no lock.
 
 use std::{
     cell::Cell,
@@ -13,59 +15,65 @@ use axolotl_ledger::TimeLimit;
 
 use crate::call::CallDeadline;
 
-/// Time between two yields. A yield returns within a microsecond when no other thread is ready; one that takes longer than
-/// this has found the processor in demand.
+/// The time between two yields. A yield returns within a microsecond if no other thread is ready,
+/// so a yield that takes longer than this interval shows that the CPU is in demand.
 const YIELD_INTERVAL: Duration = Duration::from_micros(50);
-/// Pause after that: about the rest of a block's votes on one site.
+/// How long a trace pauses when the CPU is in demand: about the time that the remaining votes on a
+/// block take within one site.
 const PAUSE: Duration = Duration::from_millis(5);
-/// A trace waits for others at most so many times as long as it has run, so that it still ends on a busy machine.
+/// A trace waits for other threads at most this many times as long as it has run, so that it still
+/// finishes on a busy machine.
 const MAX_SLOWDOWN: u32 = 16;
 
-/// The time limit of a trace. The EVM asks it between instructions, which is where the trace yields.
+/// The time limit of a trace. The EVM polls it between instructions, and the trace yields there.
 #[derive(Debug)]
 pub(crate) struct Yielding {
     deadline: CallDeadline,
-    share: Cell<Share>,
+    share: Cell<CpuShare>,
 }
 
-/// How a trace has shared the processor so far.
+/// How a trace has shared the CPU so far.
 #[derive(Clone, Copy, Debug)]
-struct Share {
-    /// End of the last yield.
-    resumed: Instant,
-    /// Time that the trace ran before it.
-    ran: Duration,
-    /// Time that it waited for others.
-    waited: Duration,
-    /// The most that it waits in all.
-    budget: Duration,
+struct CpuShare {
+    /// When the last yield ended.
+    resumed_at: Instant,
+    /// How long the trace ran before the last yield.
+    time_running: Duration,
+    /// How long the trace has waited for other threads.
+    time_waiting: Duration,
+    max_time_waiting: Duration,
 }
 
-impl Share {
-    fn is_due(&self, now: Instant) -> bool {
-        let slice = now - self.resumed;
-        slice >= YIELD_INTERVAL && self.waited < self.budget.min((self.ran + slice) * MAX_SLOWDOWN)
+impl CpuShare {
+    fn is_yield_due(&self, now: Instant) -> bool {
+        let time_since_yield = now - self.resumed_at;
+        if time_since_yield < YIELD_INTERVAL {
+            return false;
+        }
+
+        let proportional_wait = (self.time_running + time_since_yield) * MAX_SLOWDOWN;
+        self.time_waiting < self.max_time_waiting.min(proportional_wait)
     }
 
-    /// Returns the share after a yield over this time.
-    fn after(self, from: Instant, until: Instant) -> Self {
+    /// Returns the share, updated for a yield that lasted from `from` to `until`.
+    fn after_yield(self, from: Instant, until: Instant) -> Self {
         Self {
-            resumed: until,
-            ran: self.ran + (from - self.resumed),
-            waited: self.waited + (until - from),
+            resumed_at: until,
+            time_running: self.time_running + (from - self.resumed_at),
+            time_waiting: self.time_waiting + (until - from),
             ..self
         }
     }
 }
 
 impl Yielding {
-    /// Starts a trace that ends by `deadline`, and waits for others for `budget` at most.
+    /// Starts a trace that ends by `deadline`, and waits for other threads for at most `budget`.
     pub(super) fn new(deadline: CallDeadline, budget: Duration) -> Self {
-        let share = Cell::new(Share {
-            resumed: Instant::now(),
-            ran: Duration::ZERO,
-            waited: Duration::ZERO,
-            budget,
+        let share = Cell::new(CpuShare {
+            resumed_at: Instant::now(),
+            time_running: Duration::ZERO,
+            time_waiting: Duration::ZERO,
+            max_time_waiting: budget,
         });
         Self { deadline, share }
     }
@@ -77,14 +85,16 @@ impl TimeLimit for Yielding {
     }
 
     fn left(&self) -> Option<Duration> {
-        let (share, now) = (self.share.get(), Instant::now());
-        if share.is_due(now) {
+        let share = self.share.get();
+        let now = Instant::now();
+        if share.is_yield_due(now) {
             thread::yield_now();
-            if now.elapsed() > YIELD_INTERVAL {
+            let is_cpu_in_demand = now.elapsed() > YIELD_INTERVAL;
+            if is_cpu_in_demand {
                 #[expect(clippy::disallowed_methods, reason = "the pause itself is the purpose")]
                 thread::sleep(PAUSE);
             }
-            self.share.set(share.after(now, Instant::now()));
+            self.share.set(share.after_yield(now, Instant::now()));
         }
         Some(self.deadline.left())
     }
@@ -94,20 +104,21 @@ impl TimeLimit for Yielding {
 mod tests {
     use super::*;
 
-    /// Returns how long a trace of this much work waits when each yield finds the processor in demand.
+    /// Returns how long a trace of this much work waits when each yield finds the processor in
+    /// demand.
     fn waited(work: Duration, budget: Duration) -> Duration {
         let mut share = Yielding::new(CallDeadline::at(Instant::now()), budget)
             .share
             .get();
-        let mut now = share.resumed;
+        let mut now = share.resumed_at;
         for _ in 0..work.as_micros() / 10 {
             now += Duration::from_micros(10);
-            if share.is_due(now) {
-                share = share.after(now, now + PAUSE);
+            if share.is_yield_due(now) {
+                share = share.after_yield(now, now + PAUSE);
                 now += PAUSE;
             }
         }
-        share.waited
+        share.time_waiting
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The reference of the node's HTTP calls, made from their OpenAPI document.
+//! The reference of the node's HTTP API, generated from its OpenAPI document.
 
 use std::{fmt::Write as _, sync::LazyLock};
 
@@ -23,37 +23,39 @@ use utoipa::{OpenApi, openapi::OpenApi as Document};
         super::node_status
     )
 )]
-struct Calls;
+struct NodeApi;
 
-/// The page for people. It has no script and loads nothing.
-static PAGE: LazyLock<String> = LazyLock::new(|| page_of(&Calls::openapi()));
+/// The HTML reference page. It has no script and loads no other resource.
+static PAGE: LazyLock<String> = LazyLock::new(|| render_page(&NodeApi::openapi()));
 
-/// Returns each call with its meaning, then the types of the answers as JSON Schema.
-fn page_of(document: &Document) -> String {
+/// Renders each route with its summary, followed by the response types as JSON Schema.
+fn render_page(document: &Document) -> String {
     let title = &document.info.title;
-    let mut text = format!(
+    let mut html = format!(
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title>\n<h1>{title}</h1>\n<dl>\n"
     );
+
     for (path, item) in &document.paths.paths {
         let meaning = item.get.as_ref().and_then(|call| call.summary.as_deref());
         let meaning = meaning.unwrap_or_default();
-        writeln!(text, "<dt><code>GET {path}</code><dd>{meaning}")
+        writeln!(html, "<dt><code>GET {path}</code><dd>{meaning}")
             .expect("writing to a String does not fail");
     }
+
     let schemas = document.components.as_ref().map(|parts| &parts.schemas);
     let schemas = serde_json::to_string_pretty(&schemas).expect("schemas have a form in JSON");
     let schemas = schemas.replace('&', "&amp;").replace('<', "&lt;");
-    text + "</dl>\n<h2>Types</h2>\n<pre>" + &schemas + "</pre>\n"
+    html + "</dl>\n<h2>Types</h2>\n<pre>" + &schemas + "</pre>\n"
 }
 
-/// Answers with the page.
+/// Serves the HTML reference page.
 pub(super) async fn page() -> impl IntoResponse {
     let policy = "default-src 'none'; frame-ancestors 'none'";
     let headers = [(header::CONTENT_SECURITY_POLICY, policy)];
     (headers, Html(PAGE.as_str()))
 }
 
-/// Answers with the OpenAPI document.
+/// Serves the OpenAPI document.
 pub(super) async fn document() -> Json<Document> {
-    Json(Calls::openapi())
+    Json(NodeApi::openapi())
 }

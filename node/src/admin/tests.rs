@@ -3,7 +3,7 @@ use futures::FutureExt;
 use super::*;
 
 #[test]
-fn a_page_whose_name_leads_here_reads_nothing() {
+fn a_browser_request_with_a_public_host_name_is_refused() {
     for (host, is_browser, is_refused) in [
         ("evil.example:8080", true, true),
         ("127.0.0.1.evil.example", true, true),
@@ -24,7 +24,7 @@ fn a_page_whose_name_leads_here_reads_nothing() {
 }
 
 #[tokio::test]
-async fn the_reference_has_each_call() {
+async fn the_api_reference_lists_every_route() {
     let (_starting, readiness) = watch::channel(Readiness::Ready);
     let routes = router(
         readiness,
@@ -60,12 +60,12 @@ fn a_node_whose_runtime_hangs_is_not_live() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
-    let mut probe = Box::pin(livez(State(Admin {
+    let mut probe = Box::pin(livez(State(AdminState {
         readiness: watch::channel(Readiness::Ready).1,
         status: Arc::new(|| None),
         metrics: Arc::new(String::new),
         republishing: None,
-        runtime: runtime.handle().clone(),
+        main_runtime: runtime.handle().clone(),
     })));
     assert_eq!(probe.as_mut().now_or_never(), None);
     assert_eq!(runtime.block_on(probe), "ok\n");

@@ -1,6 +1,9 @@
-//! Admission of peers: members of the epoch and of earlier ones, nodes on the authority's signed list,
-//! and those that the configuration names. Unsigned sources add addresses, never keys. A key that the owners or the
-//! registry have barred is refused, unless it is a member of the epoch or of a staged draft.
+//! Decides which peers may connect.
+//!
+//! The allow list has the validators of this epoch and of earlier ones, the nodes on the
+//! authority's signed list, and the peers that the configuration names. Unsigned sources add
+//! addresses, never keys. A key that the owners or the registry have barred is refused, unless it
+//! is a member of the epoch or of a staged draft (a recovery record that is not signed yet).
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -19,11 +22,11 @@ use crate::{
 };
 
 /// Interval at which the list is rebuilt even without a known change.
-const INTERVAL: Duration = Duration::from_secs(30);
-/// Most former validators that stay admitted; the first by key stay.
-const FORMER_MAX: usize = 256;
+const REBUILD_INTERVAL: Duration = Duration::from_secs(30);
+/// The maximum number of former validators that stay admitted. The lowest keys are kept.
+const MAX_FORMER_VALIDATORS: usize = 256;
 
-/// The sources of the allow list.
+/// The sources of the allow list, and the parts of the node that use the list.
 pub(super) struct Admission {
     pub(super) chain: Chain,
     pub(super) network: Network,
@@ -31,14 +34,14 @@ pub(super) struct Admission {
     /// The last list of registered nodes; unchanged while the registry is unreachable.
     pub(super) registered: watch::Receiver<Registered>,
     /// Peers named by the configuration, with their addresses where known.
-    pub(super) configured: Vec<PeerEntry>,
+    pub(super) configured_peers: Vec<PeerEntry>,
 }
 
 /// Returns the peers that the configuration names: those to dial, and those to admit.
 ///
 /// # Errors
 /// When a peer to dial has no usable peer id.
-pub(super) fn configured(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
+pub(super) fn configured_peers(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
     let mut entries: Vec<PeerEntry> = config
         .allow_peers
         .iter()
@@ -47,6 +50,7 @@ pub(super) fn configured(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
             multiaddrs: Vec::new(),
         })
         .collect();
+
     for address in &config.bootstrap_peers {
         let (_, peer_id) = address
             .rsplit_once("/p2p/")
@@ -64,66 +68,80 @@ pub(super) fn configured(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
 /// Keeps the network's allow list up to date.
 pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
     let mut heads = admission.chain.subscribe();
-    let mut built_for = None;
-    // A former member may still fetch the block that removed it, and continues to follow the chain.
-    let mut former = BTreeSet::new();
-    let (mut dirty, mut registry_speaks) = (true, true);
+    let mut applied_epoch_and_ballot = None;
+    // Former validators stay admitted: they may still need the block that removed them, and they
+    // continue to follow the chain.
+    let mut former_validators = BTreeSet::new();
+    let mut needs_rebuild = true;
+    let mut is_registry_task_running = true;
+
     loop {
         let validators = Arc::clone(&heads.borrow_and_update().validators);
         let staged = admission.chain.recovery().staged();
-        let seats = Some((
+        let epoch_and_ballot = Some((
             validators.epoch(),
             staged.as_ref().map(|staged| staged.ballot),
         ));
-        if dirty || built_for != seats {
-            built_for = seats;
-            dirty = false;
-            former.extend(validators.members().iter().map(|member| member.public_key));
-            while former.len() > FORMER_MAX {
-                former.pop_last();
+
+        if needs_rebuild || applied_epoch_and_ballot != epoch_and_ballot {
+            applied_epoch_and_ballot = epoch_and_ballot;
+            needs_rebuild = false;
+
+            former_validators.extend(validators.members().iter().map(|member| member.public_key));
+            while former_validators.len() > MAX_FORMER_VALIDATORS {
+                former_validators.pop_last();
             }
-            let members = validators.members().iter().map(|member| member.public_key);
+
+            let member_keys = validators.members().iter().map(|member| member.public_key);
             let registered = admission.registered.borrow_and_update().clone();
-            let mut list = allow_list(
-                &members.collect::<Vec<_>>(),
-                &admission.configured,
+            let mut allowed = allow_list(
+                &member_keys.collect::<Vec<_>>(),
+                &admission.configured_peers,
                 &registered,
-                &former,
+                &former_validators,
             );
+
             let drafted = staged
                 .as_ref()
                 .map_or(&[][..], |staged| &staged.draft.members);
-            let sets = admission.chain.validator_sets();
-            list.retain(|key, _| !is_barred(key, &validators, &sets, drafted, &registered));
+            let recent_sets = admission.chain.validator_sets();
+            allowed
+                .retain(|key, _| !is_barred(key, &validators, &recent_sets, drafted, &registered));
+
             let seated: BTreeSet<_> = validators
                 .members()
                 .iter()
                 .chain(drafted)
                 .map(|member| member.public_key)
                 .collect();
-            let named = admission.configured.iter().map(|entry| entry.public_key);
-            let needed: BTreeSet<_> = seated.iter().copied().chain(named).collect();
-            let optional = optional(&list, &needed, &registered);
+            let configured_keys = admission
+                .configured_peers
+                .iter()
+                .map(|entry| entry.public_key);
+            let needed: BTreeSet<_> = seated.iter().copied().chain(configured_keys).collect();
+            let optional = optional_peers(&allowed, &needed, &registered);
+
             admission.sync.set_approved(&needed | &registered.joining);
             admission.network.set_validators(seated).await;
-            admission.network.set_allowed(list).await;
+            admission.network.set_allowed(allowed).await;
             admission.network.set_optional(optional).await;
         }
+
         tokio::select! {
             changed = heads.changed() => changed?,
             // Without a registry, or after the end of its task, the last list stays in force.
-            changed = admission.registered.changed(), if registry_speaks => {
-                registry_speaks = changed.is_ok();
-                dirty = true;
+            changed = admission.registered.changed(), if is_registry_task_running => {
+                is_registry_task_running = changed.is_ok();
+                needs_rebuild = true;
             }
-            () = tokio::time::sleep(INTERVAL) => dirty = true,
+            () = tokio::time::sleep(REBUILD_INTERVAL) => needs_rebuild = true,
         }
     }
 }
 
-/// Returns the admitted keys that may be gone for good, such as replaced validators: no seat or setting needs them, and the
-/// registry does not hear them.
-fn optional(
+/// Returns the admitted keys that may be gone for good, such as replaced validators. These have no
+/// seat, are not in the configuration, and are missing from the registry's newest address hints.
+fn optional_peers(
     admitted: &Addresses,
     needed: &BTreeSet<PublicKey>,
     registered: &Registered,
@@ -133,31 +151,38 @@ fn optional(
     admitted.keys().filter(is_optional).copied().collect()
 }
 
-/// Returns whether a key is refused. `sets` are those of the last epochs.
+/// Returns whether a key is refused because the registry or the owners have barred it.
+/// `recent_sets` are the validator sets of the last epochs.
 fn is_barred(
     key: &PublicKey,
     validators: &ValidatorSet,
-    sets: &ValidatorSets,
+    recent_sets: &ValidatorSets,
     drafted: &[Member],
     registered: &Registered,
 ) -> bool {
-    let is_needed =
+    let has_or_gets_seat =
         validators.contains(key) || drafted.iter().any(|member| member.public_key == *key);
-    let holder = || {
-        sets.values()
+    if has_or_gets_seat {
+        return false;
+    }
+
+    let last_owner = || {
+        recent_sets
+            .values()
             .rev()
             .find_map(|set| Some(&set.seat(key)?.owner))
     };
-    !is_needed
-        && (registered.barred.contains(key)
-            || validators
-                .ownership()
-                .is_some_and(|owned| owned.is_barred(key, holder())))
+    registered.barred.contains(key)
+        || validators
+            .ownership()
+            .is_some_and(|ownership| ownership.is_barred(key, last_owner()))
 }
 
-/// Returns the keys to admit with their addresses, best first. When there are more than the network accepts,
-/// members come first, then configured peers, then registered nodes, then former members: registering many keys
-/// displaces no validator.
+/// Returns the keys to admit, each with its addresses, best address first.
+///
+/// If there are more keys than the network accepts, members come first, then configured peers,
+/// then registered nodes, then former members. So registering many keys cannot displace a
+/// validator.
 fn allow_list(
     members: &[PublicKey],
     configured: &[PeerEntry],
@@ -166,9 +191,13 @@ fn allow_list(
 ) -> Addresses {
     let mut list = Addresses::new();
     let mut left_out = 0_usize;
-    let named = configured.iter().map(|entry| &entry.public_key);
-    let admitted = registered.admitted.keys();
-    for key in members.iter().chain(named).chain(admitted).chain(former) {
+    let configured_keys = configured.iter().map(|entry| &entry.public_key);
+    let keys_by_priority = members
+        .iter()
+        .chain(configured_keys)
+        .chain(registered.admitted.keys())
+        .chain(former);
+    for key in keys_by_priority {
         if list.len() < MAX_ALLOWED_PEERS {
             list.entry(*key).or_default();
         } else if !list.contains_key(key) {
@@ -182,19 +211,20 @@ fn allow_list(
             "more peers are admitted than may connect; ignoring the rest"
         );
     }
-    let configured = configured
+
+    // Add addresses only to keys that are already admitted, because the hints are unsigned.
+    let address_sources = configured
         .iter()
-        .map(|entry| (&entry.public_key, &entry.multiaddrs));
-    let sources = configured
+        .map(|entry| (&entry.public_key, &entry.multiaddrs))
         .chain(&registered.admitted)
         .chain(&registered.hints);
-    for (key, addresses) in sources {
-        let Some(known) = list.get_mut(key) else {
+    for (key, addresses) in address_sources {
+        let Some(known_addresses) = list.get_mut(key) else {
             continue;
         };
         for address in addresses {
-            if !known.contains(address) {
-                known.push(address.clone());
+            if !known_addresses.contains(address) {
+                known_addresses.push(address.clone());
             }
         }
     }

@@ -23,16 +23,16 @@ use super::{
     events,
     listeners::Listeners,
     meters::Meters,
-    storage::{Recovered, Storage},
+    storage::{RecoveredState, Storage},
 };
 use crate::{
     admin::Readiness, config::Config, registry_link::ObeyedAuthority, release, tasks::Tasks,
 };
 
-/// Time for which the end of a task waits for an earlier error of the engine.
-const REASON_WAIT: Duration = Duration::from_millis(500);
+/// How long to wait, after a task has failed, for an engine error that may have caused the failure.
+const ENGINE_ERROR_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Handles of those parts, and their tasks.
+/// Handles to the parts that talk to peers, and the tasks of those parts.
 pub(super) struct Consensus {
     pub(super) network: Network,
     pub(super) engine: Engine,
@@ -42,9 +42,10 @@ pub(super) struct Consensus {
     pub(super) sources: ChainDataSources,
     pub(super) trust: StateSyncTrust,
     pub(super) meters: Meters,
-    engine_end: oneshot::Receiver<Result<(), EngineError>>,
-    /// Stops the engine, which outlives the request to shut down: it still has to hand over the lead.
-    voting: DropGuard,
+    engine_exit: oneshot::Receiver<Result<(), EngineError>>,
+    /// Stops the engine when dropped. The shutdown request does not stop the engine, which still
+    /// has to hand over the leadership.
+    engine_stop_guard: DropGuard,
     tasks: Tasks,
 }
 
@@ -53,16 +54,18 @@ impl Consensus {
         config: &Config,
         listeners: &Listeners,
         storage: &Storage,
-        recovered: Recovered,
+        recovered: RecoveredState,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
         let mut tasks = Tasks::default();
-        let book = SharedPeerStatusData::new(
-            PeerStatusData::at_startup(&recovered.previous, chain).into(),
+
+        let peer_status_data = SharedPeerStatusData::new(
+            PeerStatusData::at_startup(&recovered.previous_run, chain).into(),
         );
         let mut metrics = prometheus_client::registry::Registry::default();
-        let status = events::status_source(chain.clone(), Arc::clone(&book));
+        let status = events::status_source(chain.clone(), Arc::clone(&peer_status_data));
+
         let (key, (network, network_events, network_task)) = if listeners.follower.is_some() {
             ensure!(
                 !chain.head().validators.contains(&data.key().public()),
@@ -70,7 +73,8 @@ impl Consensus {
                 config.data_dir.display()
             );
             let (network, task) = axolotl_network::detached(data.key().public(), &mut metrics);
-            // No record can give this key a seat, so the engine never signs.
+            // A follower's engine gets a throwaway key. No epoch record can give that key a seat,
+            // so the engine never signs.
             (KeyPair::generate(), (network, None, task))
         } else {
             let (network, events, task) =
@@ -82,6 +86,7 @@ impl Consensus {
             (data.key().clone(), (network, Some(events), task))
         };
         tasks.spawn(async { network_task.await.context("the network failed") });
+
         let meters = Meters::new(config, storage, metrics);
         for peer in &config.bootstrap_peers {
             network.dial(peer).await?;
@@ -91,12 +96,12 @@ impl Consensus {
             key,
             chain: chain.clone(),
             txpool: storage.txpool.clone(),
-            consensus_log: recovered.log,
+            consensus_log: recovered.consensus_log,
             network: network.clone(),
             incarnation: data.incarnation(),
-            previous_run: recovered.previous,
+            previous_run: recovered.previous_run,
             volume: data.volume_id(),
-            peer_status_data: book,
+            peer_status_data,
             data_dir: Arc::clone(data),
             last_obeyed_authority: storage.authority.as_ref().map_or_else(
                 || watch::channel(LastObeyedAuthority::default()).1,
@@ -104,8 +109,9 @@ impl Consensus {
             ),
             metrics: meters.engine.clone(),
         };
-        let voting = CancellationToken::new();
-        let (engine, engine_end) = Engine::start(parts, voting.clone())?;
+        let stop_engine = CancellationToken::new();
+        let (engine, engine_exit) = Engine::start(parts, stop_engine.clone())?;
+
         let transactions = start_gossip(
             listeners,
             storage,
@@ -122,7 +128,7 @@ impl Consensus {
         } else {
             SyncRole::Peer
         };
-        let copier = StateSyncer {
+        let state_syncer = StateSyncer {
             chain: chain.clone(),
             engine: engine.clone(),
             mode: config.sync,
@@ -130,41 +136,43 @@ impl Consensus {
             trust: trust.clone(),
         };
         let sources = ChainDataSources::new(network.clone());
-        let synced = Arc::new(events::SyncedChain {
+        let synced_chain = Arc::new(events::SyncedChain {
             chain: chain.clone(),
             engine: engine.clone(),
-            trusted: config
+            trusted_block: config
                 .trusted_block
                 .filter(|_| listeners.follower.is_some()),
         });
         let sync = start_sync(
             sources.clone(),
-            Arc::clone(&synced),
-            copier,
+            Arc::clone(&synced_chain),
+            state_syncer,
             shutdown.clone(),
             &mut tasks,
         );
-        let dispatch = events::Dispatch {
+
+        let dispatcher = events::EventDispatcher {
             engine: engine.clone(),
             transactions: transactions.clone(),
             sync: sync.clone(),
             network: network.clone(),
-            serving: Arc::new(Semaphore::new(events::LOCKED_SERVED_MAX)),
+            locked_block_permits: Arc::new(Semaphore::new(events::MAX_LOCKED_BLOCK_REQUESTS)),
         };
         if let Some(events) = network_events {
-            tasks.spawn(dispatch.run(events));
+            tasks.spawn(dispatcher.run(events));
         }
+
         Ok(Self {
             network,
             engine,
             transactions,
             sync,
-            applier: synced,
+            applier: synced_chain,
             sources,
             trust,
             meters,
-            engine_end,
-            voting: voting.drop_guard(),
+            engine_exit,
+            engine_stop_guard: stop_engine.drop_guard(),
             tasks,
         })
     }
@@ -173,15 +181,16 @@ impl Consensus {
     pub(super) async fn ended(&mut self) -> anyhow::Result<()> {
         tokio::select! {
             biased;
-            ended = engine_outcome(&mut self.engine_end) => ended,
+            ended = engine_outcome(&mut self.engine_exit) => ended,
             error = self.tasks.failure() => Err(error),
         }
     }
 
-    /// Replaces a task's error by the engine's, if that has failed: tasks that depend on the engine end with it.
+    /// Returns the engine's error in place of a task's error, if the engine has failed too. Tasks
+    /// that depend on the engine end with it, so their errors would hide the cause.
     pub(super) async fn root_cause(&mut self, outcome: anyhow::Result<()>) -> anyhow::Result<()> {
-        if outcome.is_err() && !self.engine_end.is_terminated() {
-            timeout(REASON_WAIT, engine_outcome(&mut self.engine_end))
+        if outcome.is_err() && !self.engine_exit.is_terminated() {
+            timeout(ENGINE_ERROR_TIMEOUT, engine_outcome(&mut self.engine_exit))
                 .await
                 .unwrap_or(Ok(()))?;
         }
@@ -190,7 +199,7 @@ impl Consensus {
 
     /// Stops voting, lets chain sync finish its write, and ends the tasks.
     pub(super) async fn stop(mut self) {
-        drop(self.voting);
+        drop(self.engine_stop_guard);
         self.sync.wait_until_stopped().await;
         self.tasks.shutdown().await;
     }
@@ -212,7 +221,8 @@ fn network_config(listeners: &Listeners, storage: &Storage) -> NetworkConfig {
         chain: spec.chain,
         listen: listeners.p2p,
         advertise: listeners.multiaddrs.clone(),
-        // Gossip cannot change its bound while it runs; consensus applies the limit of each height.
+        // Gossip cannot change its size limit while it runs, so it gets the highest possible one.
+        // Consensus applies the actual limit of each height.
         max_block_bytes: axolotl_ledger::params::bytes(spec.block_bytes_ceiling()),
         book: Some(storage.data.peers_path()),
         agent: release::agent(),
@@ -233,10 +243,11 @@ fn start_gossip(
         network.clone(),
         meters.spans.clone(),
     );
+
     let mut readiness = listeners.readiness.subscribe();
     let caught_up = async move {
         if readiness
-            .wait_for(|now| *now == Readiness::Ready)
+            .wait_for(|current| *current == Readiness::Ready)
             .await
             .is_err()
         {
@@ -252,14 +263,22 @@ fn start_gossip(
 
 fn start_sync(
     sources: ChainDataSources,
-    synced: Arc<events::SyncedChain>,
-    copier: StateSyncer,
+    synced_chain: Arc<events::SyncedChain>,
+    state_syncer: StateSyncer,
     shutdown: CancellationToken,
     tasks: &mut Tasks,
 ) -> SyncHandle {
-    let (chain, engine) = (copier.chain.clone(), copier.engine.clone());
-    let (sync, task) = sync::start(sources, synced.clone(), synced, Some(copier), shutdown);
+    let chain = state_syncer.chain.clone();
+    let engine = state_syncer.engine.clone();
+
+    let (sync, task) = sync::start(
+        sources,
+        synced_chain.clone(),
+        synced_chain,
+        Some(state_syncer),
+        shutdown,
+    );
     tasks.spawn(async { Ok(task.await.context("sync failed")??) });
-    tasks.spawn(events::follow(chain, engine, sync.clone()));
+    tasks.spawn(events::report_heights_to_sync(chain, engine, sync.clone()));
     sync
 }

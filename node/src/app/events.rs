@@ -22,32 +22,32 @@ use axolotl_engine::{
     transactions::{TransactionGossip, pool_sync},
 };
 
-/// The receivers of network events.
-pub(super) struct Dispatch {
+/// Passes each network event to the part of the node that handles it.
+pub(super) struct EventDispatcher {
     pub(super) engine: Engine,
     pub(super) transactions: TransactionGossip,
     pub(super) sync: SyncHandle,
     pub(super) network: Network,
-    /// Bounds the answers to peers who want a block that is not final.
-    pub(super) serving: Arc<Semaphore>,
+    /// Limits how many requests for a locked block, which is not final yet, are served at a time.
+    pub(super) locked_block_permits: Arc<Semaphore>,
 }
 
-/// Concurrent answers with a block that is not final; further peers get no answer and ask another
-/// node.
-pub(super) const LOCKED_SERVED_MAX: usize = 4;
+/// The maximum number of requests for a locked block that are served at a time. Further peers get
+/// no answer, and ask another node.
+pub(super) const MAX_LOCKED_BLOCK_REQUESTS: usize = 4;
 
-impl Dispatch {
+impl EventDispatcher {
     /// Dispatches events until the network ends.
     pub(super) async fn run(self, mut events: NetworkEvents) -> anyhow::Result<()> {
         let mut warnings = LogThrottle::default();
         while let Some(event) = events.recv().await {
-            self.hand_over(event, &mut warnings);
+            self.dispatch(event, &mut warnings);
         }
         bail!("the network stopped")
     }
 
     /// Passes an event on. Never waits: when the receiver's queue is full, the event is dropped.
-    fn hand_over(&self, event: NetworkEvent, warnings: &mut LogThrottle) {
+    fn dispatch(&self, event: NetworkEvent, warnings: &mut LogThrottle) {
         match event {
             NetworkEvent::Consensus { from, bytes, token } => {
                 if let Err(token) = self.engine.deliver(from, bytes, token) {
@@ -72,17 +72,24 @@ impl Dispatch {
                 }
             }
             NetworkEvent::StatusOf { peer, status } => {
-                let vote = status.highest_vote_of_you.as_ref();
-                let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
-                let seal = status.seal_of_you.as_ref();
-                let seal = seal.and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
-                let testimony = AmnesiaCheckAnswer {
+                // The peer reports the highest vote and the seal that it holds from this node's key.
+                // The engine uses them to detect that its own log has lost votes.
+                let vote = status
+                    .highest_vote_of_you
+                    .as_ref()
+                    .and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
+                let seal = status
+                    .seal_of_you
+                    .as_ref()
+                    .and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
+                let answer = AmnesiaCheckAnswer {
                     from: peer,
                     highest_vote: vote,
                     head_height: status.height,
                     is_unfit: status.unfit,
                 };
-                self.engine.deliver_highest_vote(testimony, seal);
+                self.engine.deliver_highest_vote(answer, seal);
+
                 self.sync
                     .report_peer_heights(peer, status.height, status.oldest);
             }
@@ -110,7 +117,7 @@ impl Dispatch {
             }
             NetworkEvent::LockedWanted { block, reply } => {
                 // When all permits are taken, the peer gets no answer and asks another one.
-                if let Ok(permit) = Arc::clone(&self.serving).try_acquire_owned() {
+                if let Ok(permit) = Arc::clone(&self.locked_block_permits).try_acquire_owned() {
                     let engine = self.engine.clone();
                     drop(tokio::spawn(async move {
                         reply.send_items(engine.locked_block(block).await);
@@ -130,12 +137,12 @@ impl Dispatch {
     }
 }
 
-/// Access of sync to the chain: writes go through the engine's worker, the only writer.
+/// Gives sync access to the chain. Writes go through the engine's worker, which is the only writer.
 pub(super) struct SyncedChain {
     pub(super) chain: Chain,
     pub(super) engine: Engine,
-    /// A block that the chain must go through.
-    pub(super) trusted: Option<TrustedBlock>,
+    /// A block that the chain must contain.
+    pub(super) trusted_block: Option<TrustedBlock>,
 }
 
 impl BlockApplier for SyncedChain {
@@ -144,14 +151,15 @@ impl BlockApplier for SyncedChain {
     }
 
     fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
-        let contradicted = self.trusted.filter(|trusted| {
-            let is_other = |block: &SyncBlock| {
+        let contradicted = self.trusted_block.filter(|trusted| {
+            let contradicts_trusted = |block: &SyncBlock| {
                 block.height() == trusted.height
                     && !TrustedBlockDescendant::new(trusted.height, trusted.hash)
                         .ends_with(&block.block)
             };
-            blocks.iter().any(is_other)
+            blocks.iter().any(contradicts_trusted)
         });
+
         match contradicted {
             Some(trusted) => Err(ApplyError {
                 tip: self.tip_height(),
@@ -163,13 +171,15 @@ impl BlockApplier for SyncedChain {
     }
 }
 
-/// Returns blocks as they are sent to a peer.
-fn for_peer(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> Vec<SyncBlock> {
+/// Converts stored blocks to the form that is sent to a peer. A failed read is logged, and yields
+/// no blocks.
+fn to_sync_blocks(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> Vec<SyncBlock> {
     let blocks = read.unwrap_or_else(|error| {
         tracing::warn!(%first, %error, "cannot read the blocks that a peer requested");
         Vec::new()
     });
-    let sent = |raw: RawBlock| SyncBlock {
+
+    let to_sync_block = |raw: RawBlock| SyncBlock {
         records: raw
             .epoch_records
             .into_iter()
@@ -178,16 +188,16 @@ fn for_peer(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> Vec<Syn
         block: raw.block,
         proof: raw.proof,
     };
-    blocks.into_iter().map(sent).collect()
+    blocks.into_iter().map(to_sync_block).collect()
 }
 
 impl BlockSource for SyncedChain {
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
-        for_peer(first, self.chain.raw_blocks(first, count, max_bytes))
+        to_sync_blocks(first, self.chain.raw_blocks(first, count, max_bytes))
     }
 
     fn old_blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
-        for_peer(first, self.chain.unverified_blocks(first, count, max_bytes))
+        to_sync_blocks(first, self.chain.unverified_blocks(first, count, max_bytes))
     }
 
     fn receipts(&self, height: Height) -> Option<Bytes> {
@@ -203,54 +213,66 @@ impl BlockSource for SyncedChain {
 }
 
 /// Notifies sync of each new head, and of the heights in consensus messages.
-pub(super) async fn follow(chain: Chain, engine: Engine, sync: SyncHandle) -> anyhow::Result<()> {
-    let (mut heads, mut behind) = (chain.subscribe(), engine.height_seen_ahead());
+pub(super) async fn report_heights_to_sync(
+    chain: Chain,
+    engine: Engine,
+    sync: SyncHandle,
+) -> anyhow::Result<()> {
+    let mut heads = chain.subscribe();
+    let mut height_seen_ahead = engine.height_seen_ahead();
+
     loop {
         tokio::select! {
             changed = heads.changed() => {
                 changed?;
                 sync.report_committed(heads.borrow_and_update().height());
             }
-            changed = behind.changed() => {
+            changed = height_seen_ahead.changed() => {
                 changed?;
-                sync.report_later_height(*behind.borrow_and_update());
+                sync.report_later_height(*height_seen_ahead.borrow_and_update());
             }
         }
     }
 }
 
 /// Interval at which readiness is checked while the node is not ready.
-const INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
+const READINESS_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Updates readiness. A node is ready when it has caught up with its peers and can process a
 /// transaction: as a validator with a reachable quorum, else with a peer to which it can relay the
 /// transaction.
-pub(super) async fn readiness(
+pub(super) async fn update_readiness(
     node: Arc<Node>,
     readiness: watch::Sender<Readiness>,
 ) -> anyhow::Result<()> {
-    let mut tick = ticks::every(INTERVAL);
-    let mut pool = node.pool_epoch.subscribe();
+    let mut tick = ticks::every(READINESS_CHECK_INTERVAL);
+    let mut pool_epoch = node.pool_epoch.subscribe();
+
     loop {
         tokio::select! {
             _ = tick.tick() => {}
-            changed = pool.changed() => changed?,
+            changed = pool_epoch.changed() => changed?,
         }
-        let now = node.readiness();
-        readiness.send_if_modified(|before| {
-            let changed = *before != now && *before != Readiness::Stopping;
-            if changed {
-                if let Readiness::Starting(why @ Unready::BlocksPruned { .. }) = &now {
+
+        let current = node.readiness();
+        readiness.send_if_modified(|published| {
+            // `Stopping` is final.
+            let should_update = *published != current && *published != Readiness::Stopping;
+            if should_update {
+                if let Readiness::Starting(why @ Unready::BlocksPruned { .. }) = &current {
                     tracing::warn!("{why}");
                 }
-                *before = now;
+                *published = current;
             }
-            changed
+            should_update
         });
+
         if *readiness.borrow() == Readiness::Ready {
             until_unready(&node).await;
-            // Its first tick is at once, and is skipped: a moment without readiness is not reported.
-            tick = ticks::every(INTERVAL);
+
+            // Skip the new timer's first tick, which fires at once, so that a brief loss of
+            // readiness is not reported.
+            tick = ticks::every(READINESS_CHECK_INTERVAL);
             tick.tick().await;
         }
     }
@@ -258,12 +280,15 @@ pub(super) async fn readiness(
 
 /// Returns once the node is not ready.
 async fn until_unready(node: &Node) {
-    // For a hang, which has no event. Other checks wake the thread at the same times.
-    let mut tick = ticks::every(2 * INTERVAL);
+    // A hang causes no event, so poll as well. Other periodic checks wake the thread at the same
+    // times.
+    let mut tick = ticks::every(2 * READINESS_CHECK_INTERVAL);
     let mut peers = node.network.watch_peers();
-    let (mut engine, mut sync) = (node.engine.status(), node.sync.status());
+    let mut engine = node.engine.status();
+    let mut sync = node.sync.status();
+
     while node.readiness() == Readiness::Ready {
-        // A part that has ended is reported by its own task.
+        // Ignore closed channels: the task of a part that has ended reports that failure.
         tokio::select! {
             _ = tick.tick() => {}
             Ok(()) = peers.changed() => {}
@@ -273,22 +298,22 @@ async fn until_unready(node: &Node) {
     }
 }
 
-/// Answers the status exchange from what is durable.
-pub(super) fn status_source(chain: Chain, book: SharedPeerStatusData) -> StatusSource {
+/// Returns the function that builds this node's status for a peer, from durable data only.
+pub(super) fn status_source(chain: Chain, shared_data: SharedPeerStatusData) -> StatusSource {
     Arc::new(move |peer| {
         let head = chain.head();
-        let facts = book.lock();
+        let status_data = shared_data.lock();
         PeerStatus {
             chain: chain.spec().chain,
             height: head.height(),
             oldest: chain.oldest_block(),
             head: Hash(head.hash.0),
             epoch: head.validators.epoch(),
-            sealed: facts.sealed_epoch,
-            unfit: facts.is_unfit || facts.is_hung,
+            sealed: status_data.sealed_epoch,
+            unfit: status_data.is_unfit || status_data.is_hung,
             version: release::agent(),
-            highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
-            seal_of_you: facts.seal_notes.get(peer).cloned(),
+            highest_vote_of_you: status_data.highest_votes.get(peer).cloned(),
+            seal_of_you: status_data.seal_notes.get(peer).cloned(),
         }
     })
 }

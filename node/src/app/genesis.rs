@@ -1,5 +1,7 @@
-//! Sources of the genesis: the data directory, a file, an upstream, or the registry. The registry's answer is not
-//! signed: at a first start only GENESIS_HASH shows whether it is the right one.
+//! Obtains the genesis from the data directory, a file, an upstream, or the registry.
+//!
+//! The registry's answer is not signed, so at a first start only GENESIS_HASH shows whether the
+//! genesis is the right one.
 
 use std::path::Path;
 
@@ -25,19 +27,20 @@ use crate::{
 };
 
 /// The file in the data directory that a genesis is downloaded to.
-const DOWNLOAD: &str = "genesis.download";
+const DOWNLOAD_FILE_NAME: &str = "genesis.download";
 
 /// What a node needs before it opens its chain.
-pub(super) struct Obtained {
+pub(super) struct ObtainedGenesis {
     /// The genesis without its accounts.
     pub(super) head: GenesisHead,
     pub(super) label: NodeId,
-    /// Keeps the node registered; to be dropped once the accounts of the genesis are in the state store.
-    pub(super) loading: Option<DropGuard>,
+    /// Keeps the node registered while it loads the genesis. Drop this guard once the genesis
+    /// accounts are in the state store.
+    pub(super) registration_guard: Option<DropGuard>,
 }
 
-/// Returns the genesis without its accounts and the label of this node; `None` when the node is stopped before
-/// they are known.
+/// Returns this node's label and the genesis without its accounts, or `None` if the node is stopped
+/// before both are known.
 ///
 /// A chain that the data directory already holds is never replaced: a file or a registry with
 /// another genesis is refused.
@@ -46,90 +49,106 @@ pub(super) async fn obtain(
     data: &mut DataDir,
     listeners: &Listeners,
     shutdown: &CancellationToken,
-) -> anyhow::Result<Option<Obtained>> {
-    let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
-    let files = [data.path().join(DOWNLOAD), data.genesis_path()];
-    let known = match &config.genesis_file {
+) -> anyhow::Result<Option<ObtainedGenesis>> {
+    let registry = listeners.registry.as_ref();
+    let readiness = &listeners.readiness;
+    let files = [data.path().join(DOWNLOAD_FILE_NAME), data.genesis_path()];
+
+    let known_head = match &config.genesis_file {
         Some(path) => {
-            let read = tokio::select! {
-                read = from_file(config, data, path) => read?,
+            let head = tokio::select! {
+                head = from_file(config, data, path) => head?,
                 () = shutdown.cancelled() => return Ok(None),
             };
-            Some(read)
+            Some(head)
         }
         None => {
-            let kept = block_in_place(|| data.genesis_head())?;
-            if let Some(kept) = &kept {
+            let stored = block_in_place(|| data.genesis_head())?;
+            if let Some(stored) = &stored {
                 let source = format!("DATA_DIR={}", config.data_dir.display());
-                check_pinned(config, &source, &kept.document, checks::OTHER_DIRECTORY)?;
+                check_pinned(
+                    config,
+                    &source,
+                    &stored.document,
+                    checks::WRONG_DIRECTORY_REMEDY,
+                )?;
             }
-            kept
+            stored
         }
     };
-    let known = match (known, &listeners.follower) {
+
+    // A follower without a local genesis fetches it from an upstream.
+    let known_head = match (known_head, &listeners.follower) {
         (None, Some(follower)) => tokio::select! {
             head = follow::genesis::fetch(follower, config, data, &files[0], readiness) => Some(head?),
             () = shutdown.cancelled() => return Ok(None),
         },
-        (known, _) => known,
+        (known_head, _) => known_head,
     };
+
     let label = data.label().cloned().or_else(|| config.node_id.clone());
-    if let (Some(known), Some(label)) = (&known, &label) {
+    if let (Some(head), Some(label)) = (&known_head, &label) {
         data.set_label(label.clone())?;
-        let loading =
-            registry.map(|link| link.register_while_loading(label, &known.document, files));
-        return Ok(Some(Obtained {
-            head: known.clone(),
+        let registration_guard =
+            registry.map(|link| link.register_while_loading(label, &head.document, files));
+        return Ok(Some(ObtainedGenesis {
+            head: head.clone(),
             label: label.clone(),
-            loading,
+            registration_guard,
         }));
     }
+
+    // The genesis or the label is still missing, and only the registry can supply it.
     let Some(registry) = registry else {
         bail!("no genesis: set GENESIS_FILE, or REGISTRY_URL to get it from a registry");
     };
-    let document = known.as_ref().map(|known| &known.document);
+    let document = known_head.as_ref().map(|head| &head.document);
     let Some((document, label)) = registry
         .await_genesis(document, label, readiness, shutdown)
         .await?
     else {
         return Ok(None);
     };
-    // Checked before anything is stored: this answer also names the authority's key.
+
+    // Check the genesis before storing anything, because it also names the authority's key.
     let source = format!("REGISTRY_URL={}", registry.url());
     let remedy = "set REGISTRY_URL to the registry of that chain";
     check_pinned(config, &source, &document, remedy)?;
-    if let Some(known) = &known {
-        data.check_chain(&known.document, &document)?;
+    if let Some(head) = &known_head {
+        data.check_chain(&head.document, &document)?;
     }
+
     data.set_label(label.clone())?;
-    let loading = Some(registry.register_while_loading(&label, &document, files));
-    let head = match known {
-        Some(known) => known,
+    let registration_guard = Some(registry.register_while_loading(&label, &document, files));
+
+    let head = match known_head {
+        Some(head) => head,
         None if document.has_alloc() => {
             data.set_genesis(document.value().to_string().as_bytes())?;
             let head = data.genesis_head()?;
             head.context("the genesis is missing after it was stored")?
         }
         None => tokio::select! {
-            head = describe(config, registry, data, &document) => head?,
+            head = fetch_large_genesis(config, registry, data, &document) => head?,
             () = shutdown.cancelled() => return Ok(None),
         },
     };
-    Ok(Some(Obtained {
+    Ok(Some(ObtainedGenesis {
         head,
         label,
-        loading,
+        registration_guard,
     }))
 }
 
-/// Gets a genesis with many accounts from the registry: without them, if the node can take over the state of a peer.
-async fn describe(
+/// Fetches a genesis with many accounts from the registry. A node that can use state sync needs
+/// only the summary, which omits the accounts.
+async fn fetch_large_genesis(
     config: &Config,
     registry: &RegistryLink,
     data: &DataDir,
     document: &GenesisDocument,
 ) -> anyhow::Result<GenesisHead> {
-    if !executes_all(config, document, &data.key().public())
+    if !executes_all_blocks(config, document, &data.key().public())
         && let Some(summary) = registry.genesis_summary(document.hash()).await
     {
         return Ok(block_in_place(|| data.set_summary(&summary))?);
@@ -137,21 +156,30 @@ async fn describe(
     download(registry, data, document.hash()).await
 }
 
-/// Returns whether a node executes every block since the genesis: because of its settings, or since it is one of the first
-/// validators, who have no others to take a state from.
-pub(super) fn executes_all(config: &Config, document: &GenesisDocument, key: &PublicKey) -> bool {
-    let first = &document.axolotl().validators;
-    config.sync == SyncMode::Full || first.iter().any(|member| member.public_key == *key)
+/// Returns whether a node executes every block since the genesis. It does so if its settings say
+/// so, or if it is a genesis validator, which has no peer to sync the state from.
+pub(super) fn executes_all_blocks(
+    config: &Config,
+    document: &GenesisDocument,
+    key: &PublicKey,
+) -> bool {
+    let genesis_validators = &document.axolotl().validators;
+    config.sync == SyncMode::Full
+        || genesis_validators
+            .iter()
+            .any(|member| member.public_key == *key)
 }
 
-/// Gets a genesis with many accounts from the registry, which has named its hash.
+/// Downloads the whole genesis from the registry, checks that it has the announced `hash`, and
+/// stores it.
 pub(super) async fn download(
     registry: &RegistryLink,
     data: &DataDir,
     hash: Hash,
 ) -> anyhow::Result<GenesisHead> {
-    let path = data.path().join(DOWNLOAD);
+    let path = data.path().join(DOWNLOAD_FILE_NAME);
     tracing::info!(%hash, "downloading the genesis from the registry; millions of accounts take minutes");
+
     let mut backoff = Backoff::new();
     loop {
         match registry.download_genesis(&path).await {
@@ -162,6 +190,7 @@ pub(super) async fn download(
             outcome => break outcome?,
         }
     }
+
     let head = read_in_background(&path, data).await??;
     ensure!(
         head.document.hash() == hash,
@@ -170,26 +199,30 @@ pub(super) async fn download(
         registry.url(),
         head.document.hash()
     );
+
     block_in_place(|| data.take_genesis(&path, &head))?;
     remove_if_there(&path)?;
     Ok(head)
 }
 
-/// Reads a document on a thread for blocking work: millions of accounts take minutes.
+/// Reads a genesis document on the blocking pool, because millions of accounts take minutes.
 fn read_in_background(
     path: &Path,
     data: &DataDir,
 ) -> JoinHandle<Result<GenesisHead, GenesisFileError>> {
-    let (path, scratch) = (path.to_owned(), data.path().to_owned());
-    spawn_blocking(move || read_genesis(&path, &scratch))
+    let path = path.to_owned();
+    let scratch_dir = data.path().to_owned();
+    spawn_blocking(move || read_genesis(&path, &scratch_dir))
 }
 
-/// Reads the document in GENESIS_FILE, unless it is the one that was read before, and takes it over.
+/// Reads GENESIS_FILE and stores it in the data directory, unless an earlier start already stored
+/// the same file.
 async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Result<GenesisHead> {
     let fault = |why: &dyn std::fmt::Display| {
         let path = path.display().to_string();
         Faults::one(format!("GENESIS_FILE={path}: {why}"))
     };
+
     let (head, is_new) = match data.genesis_taken_from(path)? {
         Some(head) => (head, false),
         None => {
@@ -197,31 +230,39 @@ async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Resu
             (read.map_err(|error| fault(&error.why))?, true)
         }
     };
-    // It may have been replaced since the settings were checked.
+
+    // Check the hash again: the file may have been replaced since the settings were checked.
     let source = format!("GENESIS_FILE={}", path.display());
-    check_pinned(config, &source, &head.document, checks::OTHER_FILE)?;
+    check_pinned(config, &source, &head.document, checks::WRONG_FILE_REMEDY)?;
+
     if is_new {
-        // Checked before it is stored: an invalid document would block its corrected version.
+        // Validate the document first. Once stored, an invalid one would block its corrected
+        // version.
         ChainSpec::with_state_root(head.document.clone(), head.state_root)
             .map_err(|e| fault(&e))?;
+
+        // A genesis in the format of release 0.1 is exempt from later checks only if its chain
+        // already exists.
         if head.document.is_legacy() && starts_chain(data, &head.document) {
             block_in_place(|| read_new_genesis(path, data.path())).map_err(|e| fault(&e.why))?;
         }
+
         block_in_place(|| data.take_genesis(path, &head))?;
     }
     Ok(head)
 }
 
-/// Returns whether this is the first start of a validator of block 0. Any other node joins a chain that those have started.
+/// Returns whether this is the first start of a genesis validator. Every other node joins a chain
+/// that the genesis validators have started.
 fn starts_chain(data: &DataDir, document: &GenesisDocument) -> bool {
-    let first = &document.axolotl().validators;
+    let genesis_validators = &document.axolotl().validators;
     !DataDir::has_genesis_in(data.path())
-        && first
+        && genesis_validators
             .iter()
             .any(|member| member.volume_id == data.volume_id())
 }
 
-/// A genesis other than the pinned one is a fault of the configuration.
+/// Checks a genesis against GENESIS_HASH, if that is set. A mismatch is a configuration fault.
 fn check_pinned(
     config: &Config,
     source: &str,
@@ -235,7 +276,7 @@ fn check_pinned(
         .map_err(|why| Faults::one(format!("{source}: {why}")))
 }
 
-/// Warns of settings of a genesis that its owner may not want: accounts whose private keys are
+/// Warns of genesis settings that the operator may not want: accounts whose private keys are
 /// public, and fixed validators.
 pub(super) fn warn_about(spec: &ChainSpec, has_dev_accounts: bool) {
     if has_dev_accounts {
@@ -251,15 +292,19 @@ pub(super) fn warn_about(spec: &ChainSpec, has_dev_accounts: bool) {
     }
 }
 
-/// Checks that the chain on disk goes through the block that the operator trusts, if it has a block there.
+/// Checks that the stored block at the trusted height, if there is one, is the block that the
+/// operator trusts.
 pub(super) fn check_trusted(chain: &Chain, trusted: Option<TrustedBlock>) -> anyhow::Result<()> {
     let Some(TrustedBlock { height, hash }) = trusted else {
         return Ok(());
     };
-    // A damaged block is replaced by the same one.
-    let own = chain.block(height).ok().flatten();
-    let found = own.map(|block| block.hash).filter(|found| *found != hash);
-    match found {
+
+    // Ignore a read error: repair replaces a damaged block only with the same block.
+    let stored_block = chain.block(height).ok().flatten();
+    let conflicting_hash = stored_block
+        .map(|block| block.hash)
+        .filter(|found| *found != hash);
+    match conflicting_hash {
         None => Ok(()),
         Some(found) => bail!(
             "TRUSTED_BLOCK={height}:{hash}: this node's chain has block {found} at that height; correct the setting, or give \

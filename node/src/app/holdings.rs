@@ -1,4 +1,5 @@
-//! Tells `axolotl restore` which blocks a running node holds, since that cannot open the node's directory.
+//! Reports to `axolotl restore` which blocks a running node holds. The command cannot open the data
+//! directory itself while the node uses it.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use serde::Serialize;
 use crate::node::Node;
 
 #[derive(Serialize)]
-struct Answer {
+struct HoldingsResponse {
     #[serde(flatten)]
     holdings: HeldBlocks,
     is_unfit: bool,
@@ -20,12 +21,12 @@ struct Answer {
 pub(super) fn route(
     node: impl Fn() -> Option<Arc<Node>> + Clone + Send + Sync + 'static,
 ) -> Router {
-    let answer = move || {
+    let handler = move || {
         let node = node();
         async move {
             let read = tokio::task::spawn_blocking(move || {
                 let node = node?;
-                Some(Answer {
+                Some(HoldingsResponse {
                     holdings: HeldBlocks::of(&node.chain).ok()?,
                     is_unfit: node.status().unfit_reason.is_some(),
                 })
@@ -37,5 +38,5 @@ pub(super) fn route(
                 .ok_or(StatusCode::SERVICE_UNAVAILABLE)
         }
     };
-    Router::new().route(HOLDINGS, get(answer))
+    Router::new().route(HOLDINGS, get(handler))
 }

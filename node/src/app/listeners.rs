@@ -1,4 +1,5 @@
-//! The node's ports and control socket. Probes are answered from the first moment on, long before the chain is open.
+//! The node's ports and control socket. Probes are answered from the start, long before the chain
+//! is open.
 
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
 
@@ -25,7 +26,7 @@ use crate::{
 
 /// What the servers report on, once the node has started.
 #[derive(Clone)]
-struct Running {
+struct RunningNode {
     health: Health,
     metrics: Arc<Metrics>,
 }
@@ -33,49 +34,59 @@ struct Running {
 /// The servers that run while the node starts, and the addresses under which others know it.
 pub(super) struct Listeners {
     pub(super) readiness: watch::Sender<Readiness>,
-    /// Where the network is to listen.
+    /// The address on which libp2p is to listen.
     pub(super) p2p: SocketAddr,
-    /// The addresses under which it is advertised.
+    /// The libp2p addresses that this node advertises.
     pub(super) multiaddrs: Vec<String>,
     pub(super) registry: Option<RegistryLink>,
     pub(super) follower: Option<Arc<Follower>>,
     pub(super) tasks: Tasks,
-    running: watch::Sender<Option<Running>>,
+    /// `None` until the node has started.
+    running: watch::Sender<Option<RunningNode>>,
     _watchdog: Watchdog,
-    _reservation: Option<TcpSocket>,
+    _p2p_port_reservation: Option<TcpSocket>,
 }
 
 impl Listeners {
-    /// Binds all ports, so that a conflict is reported before the registry counts on this node. Returns that of JSON-RPC too,
-    /// which is served later.
+    /// Binds all ports, so that a port conflict is reported before the registry counts on this
+    /// node. Also returns the listener for JSON-RPC, which is served later.
     pub(super) fn bind(
         config: &Config,
         data: &DataDir,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<(Self, TcpListener)> {
-        let http = http_server::bind(config.http).map_err(taken(
+        let http = http_server::bind(config.http).map_err(bind_error(
             "the node's HTTP server",
             config.http,
             "HTTP_PORT",
         ))?;
-        let rpc =
-            http_server::bind(config.rpc).map_err(taken("JSON-RPC", config.rpc, "RPC_PORT"))?;
-        // For PORT=0 the system chooses here, because the port is advertised before the network starts.
+        let rpc = http_server::bind(config.rpc)
+            .map_err(bind_error("JSON-RPC", config.rpc, "RPC_PORT"))?;
+
+        // Reserve the libp2p port here, because it is advertised before the network starts. With
+        // PORT=0, this is where the system chooses the port.
         let reservation = config
             .follow
             .is_none()
             .then(|| reserve(config.p2p))
-            .transpose();
-        let reservation = reservation.map_err(taken("libp2p", config.p2p, "PORT"))?;
+            .transpose()
+            .map_err(bind_error("libp2p", config.p2p, "PORT"))?;
         let p2p = reservation
             .as_ref()
             .map_or(Ok(config.p2p), TcpSocket::local_addr)?;
+
         let host = &config.advertise_host;
         let http_address = http.local_addr()?;
         let p2p_hosts = [host].into_iter().chain(&config.further_p2p_hosts);
         tracing::info!(address = %http_address, "HTTP server is listening");
-        let scheme = config.rpc_tls.as_ref().map_or("http", |_| "https");
-        let authority = |port: u16| {
+
+        let scheme = if config.rpc_tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        // `SocketAddr` puts an IPv6 address in brackets, as a URL requires.
+        let host_and_port = |port: u16| {
             host.parse().map_or_else(
                 |_| format!("{host}:{port}"),
                 |ip| SocketAddr::new(ip, port).to_string(),
@@ -86,10 +97,11 @@ impl Listeners {
             volume_id: data.volume_id(),
             incarnation: data.incarnation(),
             process: ProcessId::generate(),
-            http_url: format!("http://{}", authority(http_address.port())),
-            rpc_url: format!("{scheme}://{}", authority(rpc.local_addr()?.port())),
+            http_url: format!("http://{}", host_and_port(http_address.port())),
+            rpc_url: format!("{scheme}://{}", host_and_port(rpc.local_addr()?.port())),
             p2p_addresses: p2p_hosts.map(|host| multiaddr(host, p2p.port())).collect(),
         };
+
         let running = watch::Sender::new(None);
         let mut listeners = Self {
             readiness: watch::Sender::new(Readiness::Starting(Unready::JustStarted)),
@@ -107,13 +119,15 @@ impl Listeners {
                 .transpose()?,
             tasks: Tasks::default(),
             _watchdog: watchdog(running.subscribe()),
-            _reservation: reservation,
+            _p2p_port_reservation: reservation,
             running,
         };
         listeners.serve(config, data, http, shutdown.clone());
         Ok((listeners, rpc))
     }
 
+    /// Starts the HTTP server, the control socket, and the tasks that reload the read token and the
+    /// registry's URL.
     fn serve(
         &mut self,
         config: &Config,
@@ -123,12 +137,12 @@ impl Listeners {
     ) {
         let running = self.running.subscribe();
         let running = move || running.borrow().clone();
-        let sampled = running.clone();
-        let chain = running.clone();
+        let running_for_metrics = running.clone();
+        let running_for_holdings = running.clone();
         let readiness = self.readiness.subscribe();
         let status: admin::StatusSource = Arc::new(move || Some(running()?.health.full_status()));
-        let metrics: admin::MetricsSource = Arc::new(move || match sampled() {
-            Some(Running { health, metrics }) => {
+        let metrics: admin::MetricsSource = Arc::new(move || match running_for_metrics() {
+            Some(RunningNode { health, metrics }) => {
                 metrics.text(Some(&health.node.sample(health.full_status())))
             }
             None => text_while_starting(readiness.borrow().obstacle()),
@@ -143,6 +157,7 @@ impl Listeners {
                 config.republishing(),
             )
         };
+
         if let Some(tokens) = config.read_token.clone() {
             let following = shutdown.clone().run_until_cancelled_owned(tokens.follow());
             self.tasks.spawn(async {
@@ -161,27 +176,33 @@ impl Listeners {
                 Ok(())
             });
         }
-        // The user of the control socket needs no token.
-        let (own, public) = (routes(None), routes(config.read_token.clone()));
-        let own = own.merge(drain::route(self.registry.as_ref(), status));
-        let own = own.merge(holdings::route(move || {
-            Some(Arc::clone(&chain()?.health.node))
-        }));
-        let control = control_socket::serve(data.path().to_owned(), own, shutdown.clone());
+
+        // A client of the control socket needs no token.
+        let control_routes = routes(None);
+        let public_routes = routes(config.read_token.clone());
+        let control_routes = control_routes
+            .merge(drain::route(self.registry.as_ref(), status))
+            .merge(holdings::route(move || {
+                Some(Arc::clone(&running_for_holdings()?.health.node))
+            }));
+        let control_server =
+            control_socket::serve(data.path().to_owned(), control_routes, shutdown.clone());
         self.tasks.spawn(async {
-            control.await;
+            control_server.await;
             Ok(())
         });
+
         let server = server_runtime::run("http", 1, http, |listener| {
-            Ok(admin::server().serve(listener, public, shutdown))
+            Ok(admin::server().serve(listener, public_routes, shutdown))
         });
         self.tasks
             .spawn(async { server.await.context("the node's HTTP server failed") });
     }
 
-    /// Has status, metrics and watchdog report on the started node.
+    /// Makes the started node available to the status route, the metrics and the watchdog.
     pub(super) fn publish(&self, health: Health, metrics: Arc<Metrics>) {
-        self.running.send_replace(Some(Running { health, metrics }));
+        self.running
+            .send_replace(Some(RunningNode { health, metrics }));
     }
 
     pub(super) async fn stop(&mut self) {
@@ -189,8 +210,9 @@ impl Listeners {
     }
 }
 
-/// Notifies systemd while the consensus thread and the disk respond, and the locks behind the node's status can be taken.
-fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
+/// Starts the systemd watchdog. It notifies systemd only while the consensus thread and the disk
+/// respond, and the locks behind the node's status can be taken.
+fn watchdog(running: watch::Receiver<Option<RunningNode>>) -> Watchdog {
     Watchdog::start(move || {
         let running = running.borrow().clone();
         async move {
@@ -204,8 +226,8 @@ fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
     })
 }
 
-/// Binds a port without listening. libp2p can then still listen on it, but the system gives it to no other socket while the chain
-/// is opened.
+/// Binds a port without listening. libp2p can then still listen on the port, but the system gives
+/// it to no other socket while the chain is being opened.
 fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4(),
@@ -216,8 +238,9 @@ fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Returns the error for an address that cannot be listened on.
-fn taken(
+/// Returns a function that turns a failure to bind `address` into an error with advice. `flag` is
+/// the setting that chooses the port.
+fn bind_error(
     what: &'static str,
     address: SocketAddr,
     flag: &'static str,
@@ -237,7 +260,7 @@ fn taken(
     }
 }
 
-/// The libp2p address of a host name or an IP address.
+/// Returns the libp2p address for a host name or an IP address.
 fn multiaddr(host: &str, port: u16) -> String {
     match host.parse() {
         Ok(std::net::IpAddr::V4(ip)) => format!("/ip4/{ip}/tcp/{port}"),

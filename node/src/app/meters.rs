@@ -11,19 +11,19 @@ use prometheus_client::registry::Registry;
 use super::storage::Storage;
 use crate::{config::Config, metrics::Metrics};
 
-/// What the parts record into.
+/// The metrics and trace spans that the parts of the node record.
 pub(super) struct Meters {
     pub(super) spans: Spans,
     pub(super) engine: EngineMetrics,
     pub(super) rpc: RpcMetrics,
-    /// Those of the gateway inside a follower.
+    /// The metrics of the gateway that is embedded in a follower.
     pub(super) gateway: EmbeddedMetrics,
-    /// What a scrape reads.
+    /// All metrics, as `/metrics` serves them.
     pub(super) exported: Arc<Metrics>,
 }
 
 impl Meters {
-    /// Adds the other parts' metrics to a registry that has the network's.
+    /// Adds the metrics of all other parts to `registry`, which already has the network's metrics.
     pub(super) fn new(config: &Config, storage: &Storage, mut registry: Registry) -> Self {
         let spans = config
             .traces
@@ -31,6 +31,7 @@ impl Meters {
             .map_or_else(Spans::default, |traces| Spans::new(traces.share));
         let engine = EngineMetrics::default().with_spans(spans.clone());
         let rpc = RpcMetrics::default().traced_by(spans.clone());
+
         let mut catalog = Catalog::new(&mut registry);
         storage.txpool.counters().declare(&mut catalog);
         storage.chain.metrics().declare(&mut catalog);

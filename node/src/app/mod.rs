@@ -8,8 +8,9 @@
 //!
 //! Each part owns its tasks, and the end of any task ends the process.
 //!
-//! SIGTERM and SIGINT: unready, pass on the lead and what clients
-//! sent, stop voting, flush, leave the marker of a clean exit; at most 8 s.
+//! On SIGTERM or SIGINT the node reports itself unready, hands over the leadership and its clients'
+//! transactions, stops voting, flushes its stores, and writes the marker of a clean exit. All of
+//! that takes at most 8 s.
 
 mod admission;
 mod consensus;
@@ -41,7 +42,7 @@ use self::{consensus::Consensus, listeners::Listeners, services::Services, stora
 use crate::{admin::Readiness, config::Config, registry_link::full_disk, resources::is_disk_full};
 
 /// Longest time that an orderly shutdown may take.
-const SHUTDOWN_MAX: Duration = Duration::from_secs(8);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs a node until it is stopped.
 ///
@@ -51,7 +52,7 @@ pub fn run(config: Config) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let shutdown = CancellationToken::new();
         stop_on_signals(shutdown.clone())?;
-        let outcome = Box::pin(start(&config, shutdown.clone())).await;
+        let outcome = Box::pin(run_until_stopped(&config, shutdown.clone())).await;
         shutdown.cancel();
 
         if let Err(error) = &outcome
@@ -64,56 +65,63 @@ pub fn run(config: Config) -> BoxFuture<'static, anyhow::Result<()>> {
 }
 
 fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
-    let requested = signals::stop_requested().context("cannot install signal handlers")?;
+    let stop_requested = signals::stop_requested().context("cannot install signal handlers")?;
     tokio::spawn(async move {
-        requested.await;
+        stop_requested.await;
         tracing::info!("shutdown requested");
         shutdown.cancel();
     });
     Ok(())
 }
 
-async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<()> {
-    let started = SystemTime::now();
+/// Starts the parts in order, waits for a shutdown request or a failure, and stops the parts.
+async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyhow::Result<()> {
+    let started_at = SystemTime::now();
     let mut data = open_directory(config)?;
     let (mut listeners, rpc_listener) = Listeners::bind(config, &data, &shutdown)?;
-    let (registry, readiness) = (listeners.registry.as_ref(), &listeners.readiness);
+    let registry = listeners.registry.as_ref();
+    let readiness = &listeners.readiness;
+
+    // The next steps can take long. Each returns `None` if a shutdown is requested meanwhile.
     let Some(genesis) = genesis::obtain(config, &mut data, &listeners, &shutdown).await? else {
         return mark_stopped(&data);
     };
     let data = Arc::new(data);
-    let Some((storage, mut logs)) =
+    let Some((storage, mut recovered)) =
         Storage::open(config, &data, genesis, readiness, &shutdown).await?
     else {
         return mark_stopped(&data);
     };
+
+    // Do not start consensus while another process runs with this node's key.
     if let Some(registry) = registry {
-        let (chain, authority) = (&storage.chain, storage.authority.as_ref());
+        let chain = &storage.chain;
+        let authority = storage.authority.as_ref();
         match registry
             .await_own_key(&storage.label, chain, authority, (readiness, &shutdown))
             .await
         {
             Ok(Some(clearance)) => {
-                (
-                    logs.previous.unverified_frontier_proofs,
-                    logs.previous.is_voting_forbidden_as_old_copy,
-                ) = (clearance.proofs, clearance.is_held);
+                recovered.previous_run.unverified_frontier_proofs = clearance.proofs;
+                recovered.previous_run.is_voting_forbidden_as_old_copy = clearance.is_held;
             }
-            stopped => {
+            stopped_or_failed => {
                 close(listeners.stop(), storage).await;
-                stopped?;
+                stopped_or_failed?;
                 return mark_stopped(&data);
             }
         }
     }
-    let mut consensus = Consensus::start(config, &listeners, &storage, logs, &shutdown).await?;
+
+    let mut consensus =
+        Consensus::start(config, &listeners, &storage, recovered, &shutdown).await?;
     let mut services = Services::start(
         config,
         &listeners,
         &storage,
         &consensus,
         rpc_listener,
-        started,
+        started_at,
         &shutdown,
     )?;
 
@@ -125,29 +133,33 @@ async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<(
         error = services.tasks.failure() => Err(error),
     };
     let outcome = consensus.root_cause(outcome).await;
+
     listeners.readiness.send_replace(Readiness::Stopping);
-    if outcome
+    let has_failed_on_full_disk = outcome
         .as_ref()
-        .is_err_and(|error| is_disk_full(error, &config.data_dir))
-    {
+        .is_err_and(|error| is_disk_full(error, &config.data_dir));
+    if has_failed_on_full_disk {
         services.send_last_heartbeat().await;
     }
+
     shutdown.cancel();
     if outcome.is_ok() {
         tokio::join!(consensus.engine.hand_over(), services.drain());
     }
-    let tasks = async {
+
+    let stop_tasks = async {
         consensus.stop().await;
         services.stop().await;
         listeners.stop().await;
     };
-    close(tasks, storage).await;
+    close(stop_tasks, storage).await;
+
     outcome?;
     mark_stopped(&data)
 }
 
 fn open_directory(config: &Config) -> anyhow::Result<DataDir> {
-    // Not kept for longer than it takes to read the key.
+    // The password stays in memory only for as long as it takes to read the key.
     let password = password::of_keys(config.key_password_file.as_deref())?;
     let data = DataDir::open_with(
         &config.data_dir,
@@ -160,16 +172,16 @@ fn open_directory(config: &Config) -> anyhow::Result<DataDir> {
     Ok(data)
 }
 
-/// Waits for the tasks to stop, then closes the storage, within what is left of the shutdown's time.
-async fn close(tasks: impl Future<Output = ()>, storage: Storage) {
-    let orderly = async {
-        tasks.await;
+/// Waits for the tasks to stop, then closes the storage. Gives up after the part of the shutdown
+/// timeout that is not reserved for handing over the leadership.
+async fn close(stop_tasks: impl Future<Output = ()>, storage: Storage) {
+    let stop_and_close = async {
+        stop_tasks.await;
         storage.close().await;
     };
-    if timeout(SHUTDOWN_MAX.saturating_sub(HANDOVER_TIMEOUT), orderly)
-        .await
-        .is_err()
-    {
+
+    let time_limit = SHUTDOWN_TIMEOUT.saturating_sub(HANDOVER_TIMEOUT);
+    if timeout(time_limit, stop_and_close).await.is_err() {
         tracing::warn!("graceful shutdown timed out; the next start replays blocks");
     }
 }

@@ -1,4 +1,4 @@
-//! The node behind JSON-RPC.
+//! Implements [`NodeHandle`], through which the JSON-RPC server reaches the rest of the node.
 
 use std::{path::PathBuf, sync::Arc};
 

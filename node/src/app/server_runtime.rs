@@ -1,7 +1,7 @@
-//! Threads of their own for the servers that strangers can reach.
+//! Dedicated runtimes for the servers that untrusted clients can reach.
 //!
-//! A runtime polls its tasks in turn. On a shared one, each vote would wait behind every busy connection, however short a
-//! single request is (decision 29).
+//! A runtime polls its tasks in turn. On a shared runtime, each vote would wait behind every busy
+//! connection, however short a single request is (decision 29).
 
 use std::{io, num::NonZero, thread};
 
@@ -10,16 +10,18 @@ use tokio::{
     runtime::{Builder, Runtime},
 };
 
-/// Most threads that serve JSON-RPC: as many as may run the EVM for it.
+/// The maximum number of threads that serve JSON-RPC: as many as may run the EVM for JSON-RPC.
 const MAX_RPC_THREADS: usize = 8;
 
-/// Returns the number of threads for JSON-RPC. A flood of requests leaves half of the cores to the chain.
+/// Returns the number of threads for JSON-RPC, such that a flood of requests leaves half of the
+/// cores to the chain.
 pub(super) fn rpc_threads() -> usize {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     (cores / 2).clamp(1, MAX_RPC_THREADS)
 }
 
-/// Stops a runtime on drop without waiting for it, which a task must not do.
+/// Stops a runtime on drop. It does not wait for the runtime's threads, because a task must not
+/// block.
 struct ShutdownGuard(Option<Runtime>);
 
 impl Drop for ShutdownGuard {
@@ -30,10 +32,11 @@ impl Drop for ShutdownGuard {
     }
 }
 
-/// Runs the server that `serve` makes of `listener` on new threads called `name`. Dropping the future stops them.
+/// Runs `serve(listener)` on a new runtime whose threads are called `name`. Dropping the returned
+/// future stops the runtime.
 ///
 /// # Errors
-/// When the system refuses the runtime, or `serve` fails.
+/// When the runtime cannot be created, or `serve` fails.
 pub(super) async fn run<F>(
     name: &'static str,
     threads: usize,
@@ -43,18 +46,21 @@ pub(super) async fn run<F>(
 where
     F: Future<Output = ()> + Send,
 {
-    // A socket is polled by the runtime that registered it.
+    // A socket is polled by the runtime that registered it, so deregister the listener here and
+    // register it again on the new runtime.
     let listener = listener.into_std()?;
     let runtime = Builder::new_multi_thread()
         .thread_name(name)
         .worker_threads(threads)
         .enable_all()
         .build()?;
-    let served = runtime.spawn(async move {
+
+    let server_task = runtime.spawn(async move {
         let server = serve(TcpListener::from_std(listener)?)?;
         server.await;
         Ok(())
     });
+
     let _guard = ShutdownGuard(Some(runtime));
-    served.await?
+    server_task.await?
 }

@@ -1,4 +1,5 @@
-//! What runs on top of consensus: JSON-RPC, the link to the registry, and the upkeep of the node's data.
+//! The services that run on top of consensus: JSON-RPC, the link to the registry, and the
+//! maintenance of the node's data.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -42,7 +43,7 @@ pub(super) struct Services {
     node: Arc<Node>,
     health: Health,
     /// Cancelled when JSON-RPC has answered its last call.
-    answered: CancellationToken,
+    rpc_finished: CancellationToken,
 }
 
 impl Services {
@@ -52,13 +53,16 @@ impl Services {
         storage: &Storage,
         consensus: &Consensus,
         rpc: TcpListener,
-        started: SystemTime,
+        started_at: SystemTime,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
         let (history, history_requests) = History::open(config.retention, Arc::clone(data));
-        let node = Arc::new(assemble(config, listeners, storage, consensus, history));
+        let node = Arc::new(assemble_node(
+            config, listeners, storage, consensus, history,
+        ));
         let node = || Arc::clone(&node);
+
         let registry = listeners.registry.as_ref();
         let health = Health {
             node: node(),
@@ -66,13 +70,17 @@ impl Services {
             registry: registry.map(|registry| RegistryOutlook::new(registry, chain.clone())),
         };
         listeners.publish(health.clone(), Arc::clone(&consensus.meters.exported));
+
         let mut services = Self {
             tasks: Tasks::default(),
             node: node(),
             health,
-            answered: CancellationToken::new(),
+            rpc_finished: CancellationToken::new(),
         };
-        let (readiness, rpc_address) = (&listeners.readiness, rpc.local_addr()?);
+        let readiness = &listeners.readiness;
+        let rpc_address = rpc.local_addr()?;
+
+        // A follower gets its blocks from upstreams. Every other node joins the peer network.
         match listeners.follower.clone() {
             Some(follower) => {
                 let parts = follow::Parts {
@@ -85,7 +93,7 @@ impl Services {
                 services.tasks.spawn(follow::run(follower, parts));
             }
             None => {
-                services.join(
+                services.join_network(
                     config,
                     storage,
                     listeners.registry.clone(),
@@ -107,12 +115,13 @@ impl Services {
                 &settings.endpoint,
                 consensus.meters.spans.clone(),
                 node(),
-                started,
+                started_at,
                 readiness.subscribe(),
             )?);
         }
         tasks.spawn(hang::run(node()));
         tasks.spawn(progress::run(chain.clone(), node().progress.clone()));
+
         tasks.spawn(backfill::run(node(), config.backfill_rate));
         tasks.spawn(state::build_missing(
             node(),
@@ -121,6 +130,7 @@ impl Services {
         ));
         tasks.spawn(state::warm_up(node()));
         tasks.spawn(prune::run(node(), history_requests));
+
         tasks.spawn(repair::run(
             chain.clone(),
             consensus.sources.clone(),
@@ -136,13 +146,14 @@ impl Services {
             config.scrub_interval,
         ));
         tasks.spawn(scrub::watch_store(chain.clone()));
-        tasks.spawn(events::readiness(node(), readiness.clone()));
+
+        tasks.spawn(events::update_readiness(node(), readiness.clone()));
         tracing::info!(node = %storage.label, rpc = %rpc_address, height = chain.head().header.number, "node is up");
         Ok(services)
     }
 
-    /// Starts admitting peers, and reporting to the registry, which names them.
-    fn join(
+    /// Starts admitting peers, and starts reporting to the registry, whose answers list the peers.
+    fn join_network(
         &mut self,
         config: &Config,
         storage: &Storage,
@@ -155,13 +166,15 @@ impl Services {
             None => None,
         };
         let peers = Arc::new(PeerList::open(Arc::clone(&data), orders.as_ref()));
+
         self.tasks.spawn(admission::run(Admission {
             chain: storage.chain.clone(),
             network: self.node.network.clone(),
             sync: self.node.sync.clone(),
             registered: peers.subscribe(),
-            configured: admission::configured(config)?,
+            configured_peers: admission::configured_peers(config)?,
         }));
+
         if let Some(outlook) = self.health.registry.clone() {
             self.tasks.spawn(outlook.run());
         }
@@ -186,6 +199,12 @@ impl Services {
         listener: TcpListener,
         shutdown: CancellationToken,
     ) {
+        let is_development = storage
+            .chain
+            .spec()
+            .genesis
+            .axolotl()
+            .has_development_defaults;
         let context = RpcContext {
             chain: storage.chain.clone(),
             txpool: storage.txpool.clone(),
@@ -194,14 +213,7 @@ impl Services {
                 node: Arc::clone(&self.node),
                 transactions: consensus.transactions.clone(),
                 authority: storage.authority.clone(),
-                serves_followers: config.serves_followers.unwrap_or(
-                    storage
-                        .chain
-                        .spec()
-                        .genesis
-                        .axolotl()
-                        .has_development_defaults,
-                ),
+                serves_followers: config.serves_followers.unwrap_or(is_development),
             }),
             limits: config.rpc_limits.clone(),
             origins: config.rpc_origins.clone(),
@@ -211,28 +223,38 @@ impl Services {
         let metrics = consensus.meters.gateway.clone();
         let front = follow::front(config, self.node.follower.clone(), &storage.chain, metrics);
         let tls = config.rpc_tls.clone();
-        // A follower's blocks below the trusted one may still turn out to be false.
+
+        // A follower serves nothing until it reaches the trusted block, because the blocks below
+        // that one may still turn out to be false.
         let trusted = config.follow.as_ref().and(config.trusted_block);
-        let lowest = trusted.map(|trusted| trusted.height).unwrap_or_default();
+        let trusted_height = trusted.map(|trusted| trusted.height).unwrap_or_default();
         let mut heads = storage.chain.subscribe();
-        let serving = self.answered.clone().drop_guard();
+
+        let finished_guard = self.rpc_finished.clone().drop_guard();
         self.tasks.spawn(async move {
-            let proven = async { heads.wait_for(|head| head.height() >= lowest).await.is_ok() };
-            shutdown.run_until_cancelled(proven).await;
+            let trusted_height_reached = async {
+                heads
+                    .wait_for(|head| head.height() >= trusted_height)
+                    .await
+                    .is_ok()
+            };
+            shutdown.run_until_cancelled(trusted_height_reached).await;
+
             let serve =
                 |listener| axolotl_rpc::serve_behind(front, listener, tls, context, shutdown);
             let server =
                 server_runtime::run("json-rpc", server_runtime::rpc_threads(), listener, serve);
             let outcome = server.await.context("JSON-RPC failed");
-            drop(serving);
+            drop(finished_guard);
             outcome
         });
     }
 
-    /// Waits until the last calls are answered, and blocks hold the transactions that they brought.
+    /// Waits until JSON-RPC has answered its last call, and the transactions of this node's clients
+    /// are in blocks. Gives up after [`HANDOVER_TIMEOUT`].
     pub(super) async fn drain(&self) {
         let settled = async {
-            self.answered.cancelled().await;
+            self.rpc_finished.cancelled().await;
             self.node.clients_settled().await;
         };
         if timeout(HANDOVER_TIMEOUT, settled).await.is_err() {
@@ -252,14 +274,16 @@ impl Services {
     }
 }
 
-fn assemble(
+fn assemble_node(
     config: &Config,
     listeners: &Listeners,
     storage: &Storage,
     consensus: &Consensus,
     history: History,
 ) -> Node {
-    let (data, meters) = (&storage.data, &consensus.meters);
+    let data = &storage.data;
+    let meters = &consensus.meters;
+
     Node {
         label: watch::Sender::new(storage.label.clone()),
         volume_id: data.volume_id(),

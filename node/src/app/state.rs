@@ -1,7 +1,8 @@
-//! The state of a node that starts: read from disk, taken from a peer, or built.
+//! Provides the state of a starting node: read from disk, synced from a peer, or rebuilt.
 //!
-//! A node that joins needs no accounts of the genesis, however many there are: it copies the state of a peer. A node that has lost
-//! its state and has a long chain does the same, and keeps its blocks. Only when no peer gives a state is it built here.
+//! A joining node does not need the genesis accounts, however many there are, because it copies the
+//! state of a peer. A node that has lost its state and has a long chain does the same, and keeps
+//! its blocks. Such nodes build the state themselves only if no peer serves one.
 
 use std::{
     fs, future,
@@ -17,32 +18,37 @@ use axolotl_storage::DataDir;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::genesis::{download, executes_all};
+use super::genesis::{download, executes_all_blocks};
 use crate::{admin::Readiness, config::Config, node::Node, registry_link::RegistryLink};
 
-/// Genesis documents above this size, bytes, are not read by a node that joins: their accounts take seconds to write, or minutes.
-const LARGE_GENESIS: u64 = 32 << 20;
-/// Blocks that a node without a state executes again in ten to twenty seconds. A longer chain takes more time than the copy of a
-/// state.
-const LONG_CHAIN: u64 = 20_000;
-/// Replayed blocks between two log lines.
+/// A joining node does not read a genesis document above this size, because its accounts would take
+/// seconds or minutes to write.
+const LARGE_GENESIS_BYTES: u64 = 32 << 20;
+/// The number of blocks that a node without a state replays in ten to twenty seconds. For a longer
+/// chain, state sync is faster.
+const LONG_CHAIN_BLOCKS: u64 = 20_000;
+/// The number of replayed blocks between two log lines.
 const REPLAY_LOG_INTERVAL: u64 = 1_000;
-/// Time without a copy under way after which a node builds its state itself. A young chain has a state to give after half a minute.
-const PEERS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval at which it is checked whether the state is there.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// A node builds its state itself if no state sync has run for this long. The peers of a young
+/// chain can serve a state after half a minute.
+const STATE_SYNC_WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a node without a state checks whether the state has arrived.
+const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the number of logged blocks from which on a chain without a state awaits that of a peer, if it ever does.
-fn awaits_state_from(config: &Config, spec: &ChainSpec, data: &DataDir) -> Option<u64> {
+/// Returns how many blocks the log must have for a node without a state to wait for state sync
+/// instead of replaying them. Returns `None` if the node always replays.
+fn min_blocks_for_state_sync(config: &Config, spec: &ChainSpec, data: &DataDir) -> Option<u64> {
     if config.sync == SyncMode::Full {
         return None;
     }
-    let size = fs::metadata(data.genesis_path()).map_or(0, |found| found.len());
-    let is_first = executes_all(config, &spec.genesis, &data.key().public());
-    Some(match size > LARGE_GENESIS && !is_first {
-        true => 0,
-        false => LONG_CHAIN,
-    })
+
+    let genesis_bytes = fs::metadata(data.genesis_path()).map_or(0, |metadata| metadata.len());
+    let executes_every_block = executes_all_blocks(config, &spec.genesis, &data.key().public());
+    if genesis_bytes > LARGE_GENESIS_BYTES && !executes_every_block {
+        Some(0)
+    } else {
+        Some(LONG_CHAIN_BLOCKS)
+    }
 }
 
 /// Opens the chain on the blocking pool, and reports the progress of the replay. Returns `None`
@@ -51,27 +57,33 @@ pub(super) async fn open_chain(
     config: &Config,
     spec: &Arc<ChainSpec>,
     data: &DataDir,
-    mut loading: Option<DropGuard>,
+    mut registration_guard: Option<DropGuard>,
     readiness: &watch::Sender<Readiness>,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Option<Chain>> {
-    let (dir, spec, readiness) = (config.data_dir.clone(), Arc::clone(spec), readiness.clone());
+    let dir = config.data_dir.clone();
+    let spec = Arc::clone(spec);
+    let readiness = readiness.clone();
     let genesis = GenesisState::File(data.genesis_path());
+
     let is_development = spec.genesis.axolotl().has_development_defaults;
     let state_history = config.lookups.state_history(is_development);
     let address_index = config.lookups.address_index(is_development);
     tracing::info!(?state_history, address_index, "opening the chain");
     let options = StorageOptions {
-        min_blocks_for_state_sync: awaits_state_from(config, &spec, data),
+        min_blocks_for_state_sync: min_blocks_for_state_sync(config, &spec, data),
         state_history,
         indexes_by_address: Some(address_index),
         block_log_segment_bytes: config.retention.segment_bytes(),
         ..StorageOptions::for_memory_budget(config.memory_budget)
     };
+
     let opened = tokio::task::spawn_blocking(move || {
         Chain::open(&dir, spec, genesis, options, &mut |replay| {
-            // The genesis is loaded. A replay can take far longer than replacing this node.
-            drop(loading.take());
+            // The genesis is loaded, so stop keeping the node registered. A replay can take far
+            // longer than the registry needs to replace this node.
+            drop(registration_guard.take());
+
             let progress = Unready::ReplayingBlocks {
                 done: replay.replayed_blocks,
                 total: replay.total_blocks,
@@ -82,46 +94,55 @@ pub(super) async fn open_chain(
             readiness.send_replace(Readiness::Starting(progress));
         })
     });
+
     tokio::select! {
         opened = opened => Ok(Some(opened??)),
-        // What is left of the replay is done again at the next start.
+        // The next start completes the interrupted replay.
         () = shutdown.cancelled() => Ok(None),
     }
 }
 
-/// Builds the state of a node that gets none from its peers, and needs the accounts of the genesis for that.
+/// Builds the state from the genesis and the node's blocks, if the node has no state and no peer
+/// serves one. Downloads the genesis accounts first if they are missing.
 pub(super) async fn build_missing(
     node: Arc<Node>,
     data: Arc<DataDir>,
     registry: Option<RegistryLink>,
 ) -> anyhow::Result<()> {
-    let mut copied = Instant::now();
+    let mut last_sync_seen_at = Instant::now();
     while node.chain.lacks_state() {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(STATE_CHECK_INTERVAL).await;
         if node.sync.status().borrow().state_sync_progress.is_some() {
-            copied = Instant::now();
+            last_sync_seen_at = Instant::now();
         }
-        // A follower with only the summary of the genesis has no other way.
+
+        // A follower that has only the summary of the genesis cannot build the state.
         let must_wait = node.follower.is_some() && !data.genesis_path().exists();
-        if copied.elapsed() < PEERS_TIMEOUT || must_wait {
+        if last_sync_seen_at.elapsed() < STATE_SYNC_WAIT_TIMEOUT || must_wait {
             continue;
         }
+
         tracing::warn!(
             "no peer serves its state; rebuilding it from the genesis and this node's blocks"
         );
         if let Some(registry) = registry.as_ref().filter(|_| !data.genesis_path().exists()) {
             download(registry, &data, node.chain.spec().chain.genesis_hash).await?;
         }
-        let (engine, genesis) = (node.engine.clone(), data.genesis_path());
-        tokio::task::spawn_blocking(move || engine.build_state(genesis)).await?;
+
+        let engine = node.engine.clone();
+        let genesis_path = data.genesis_path();
+        tokio::task::spawn_blocking(move || engine.build_state(genesis_path)).await?;
     }
+
     // The end of this task would end the process.
     future::pending().await
 }
 
-/// Warms the caches once the node has its state and has caught up, so that a replacement does not wait for it.
+/// Warms the caches once the node has its state and has caught up. Warming them earlier would
+/// delay a node that replaces a validator.
 pub(super) async fn warm_up(node: Arc<Node>) -> anyhow::Result<()> {
-    let (mut heads, mut sync) = (node.chain.subscribe(), node.sync.status());
+    let mut heads = node.chain.subscribe();
+    let mut sync = node.sync.status();
     while node.chain.lacks_state() || node.is_syncing() {
         tokio::select! {
             Ok(()) = heads.changed() => {}
@@ -129,12 +150,13 @@ pub(super) async fn warm_up(node: Arc<Node>) -> anyhow::Result<()> {
             else => return future::pending().await,
         }
     }
+
     let mut warm_up = CacheWarmUp::new(node.chain.clone());
     loop {
         let step = tokio::task::spawn_blocking(move || (warm_up.step(), warm_up));
-        let (is_left, back) = step.await?;
-        warm_up = back;
-        if !is_left? {
+        let (has_more_steps, returned_warm_up) = step.await?;
+        warm_up = returned_warm_up;
+        if !has_more_steps? {
             // The end of this task would end the process.
             return future::pending().await;
         }

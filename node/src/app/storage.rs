@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    genesis::{self, Obtained},
+    genesis::{self, ObtainedGenesis},
     state,
 };
 use crate::{
@@ -36,9 +36,9 @@ pub(super) struct Storage {
 }
 
 /// What consensus takes over from the previous run.
-pub(super) struct Recovered {
-    pub(super) log: ConsensusLog,
-    pub(super) previous: PreviousRunState,
+pub(super) struct RecoveredState {
+    pub(super) consensus_log: ConsensusLog,
+    pub(super) previous_run: PreviousRunState,
     pub(super) readmission: TxJournalReadmission,
 }
 
@@ -47,41 +47,49 @@ impl Storage {
     pub(super) async fn open(
         config: &Config,
         data: &Arc<DataDir>,
-        genesis: Obtained,
+        genesis: ObtainedGenesis,
         readiness: &watch::Sender<Readiness>,
         shutdown: &CancellationToken,
-    ) -> anyhow::Result<Option<(Self, Recovered)>> {
-        let Obtained {
+    ) -> anyhow::Result<Option<(Self, RecoveredState)>> {
+        let ObtainedGenesis {
             head,
             label,
-            loading,
+            registration_guard,
         } = genesis;
         let excerpt = data.genesis_excerpt(&head);
         let mut spec = ChainSpec::with_state_root(head.document, head.state_root)?;
         Arc::make_mut(&mut spec).excerpt = excerpt;
         genesis::warn_about(&spec, head.funds.has_dev_accounts);
+
         let replaying = Unready::ReplayingBlocks { done: 0, total: 0 };
         readiness.send_replace(Readiness::Starting(replaying));
         let Some(chain) =
-            state::open_chain(config, &spec, data, loading, readiness, shutdown).await?
+            state::open_chain(config, &spec, data, registration_guard, readiness, shutdown).await?
         else {
             return Ok(None);
         };
-        let (repaired, dir) = (chain.clone(), data.consensus_dir());
-        tokio::task::spawn_blocking(move || repair_from_log(&repaired, &dir)).await??;
+
+        // Repair damaged blocks before consensus starts, because the consensus log drops old
+        // heights as the chain grows.
+        let chain_to_repair = chain.clone();
+        let consensus_dir = data.consensus_dir();
+        tokio::task::spawn_blocking(move || repair_from_log(&chain_to_repair, &consensus_dir))
+            .await??;
         genesis::check_trusted(&chain, config.trusted_block)?;
         warn_of_slow_blocks(&chain);
 
-        let (log, report) = ConsensusLog::open(&data.consensus_dir())?;
+        let (consensus_log, report) = ConsensusLog::open(&data.consensus_dir())?;
         for stretch in &report.damage {
             tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
         }
-        let previous = PreviousRunState::read(data, &log, &chain)?;
-        if let Some(reason) = &previous.volume_unfit_reason {
+        let previous_run = PreviousRunState::read(data, &consensus_log, &chain)?;
+        if let Some(reason) = &previous_run.volume_unfit_reason {
             tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
+
         readiness.send_replace(Readiness::Starting(Unready::ReadingJournal));
         let (txpool, readmission) = open_pool(config, data, &chain).await?;
+
         let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.mandate)
             .map(|authority| authority.following(chain.subscribe()));
         let storage = Self {
@@ -91,14 +99,12 @@ impl Storage {
             txpool,
             authority,
         };
-        Ok(Some((
-            storage,
-            Recovered {
-                log,
-                previous,
-                readmission,
-            },
-        )))
+        let recovered = RecoveredState {
+            consensus_log,
+            previous_run,
+            readmission,
+        };
+        Ok(Some((storage, recovered)))
     }
 
     /// Flushes the journal, and writes a checkpoint so that the next start has nothing to replay.
@@ -109,6 +115,7 @@ impl Storage {
             }
             anyhow::Ok(self.chain.close()?)
         };
+
         let closed = tokio::task::spawn_blocking(close).await;
         if let Err(error) = closed.unwrap_or_else(|error| Err(error.into())) {
             tracing::warn!(%error, "no checkpoint was written; the next start replays blocks");
@@ -116,13 +123,14 @@ impl Storage {
     }
 }
 
-/// Transactions in the pool at the default gas limit.
-const POOL_TRANSACTIONS: usize = 20_000;
-/// A higher gas limit enlarges the pool by at most one over this of the memory budget, which the chain's caches leave free.
-const POOL_GROWTH_PART: u64 = 24;
+/// The pool's capacity in transactions at the default gas limit.
+const DEFAULT_POOL_TRANSACTIONS: usize = 20_000;
+/// A higher gas limit enlarges the pool by at most the memory budget divided by this number. The
+/// chain's caches leave that much memory free.
+const POOL_GROWTH_DIVISOR: u64 = 24;
 
-/// Opens the pool, and adds the transactions of its journal, on the blocking pool: senders are
-/// recovered.
+/// Opens the txpool, and adds the transactions of its journal. Runs on the blocking pool, because
+/// it recovers the senders from their signatures.
 async fn open_pool(
     config: &Config,
     data: &DataDir,
@@ -131,8 +139,8 @@ async fn open_pool(
     let (max_count, growth_bytes) = match config.mempool_max_transactions {
         Some(count) => (count, 0),
         None => (
-            POOL_TRANSACTIONS,
-            (config.memory_budget / POOL_GROWTH_PART) as usize,
+            DEFAULT_POOL_TRANSACTIONS,
+            (config.memory_budget / POOL_GROWTH_DIVISOR) as usize,
         ),
     };
     let limits = TxPoolLimits {
@@ -141,7 +149,9 @@ async fn open_pool(
         max_per_sender: config.mempool_max_per_sender,
         ..TxPoolLimits::default()
     };
-    let (path, chain) = (data.pool_journal_path(), chain.clone());
+
+    let path = data.pool_journal_path();
+    let chain = chain.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let spec = Arc::clone(chain.spec());
         let (txpool, recovered) = TxPool::open(spec, limits, &path, JournalOptions::default());

@@ -1,4 +1,6 @@
-//! Decides which old blocks to fetch next, and from which source. Pure: the caller brings the time and the outcomes.
+//! Decides which old blocks to fetch next, and from which source.
+//!
+//! The planner is pure: the caller passes in the time and the outcome of each fetch.
 
 use std::{
     collections::BTreeMap,
@@ -12,23 +14,28 @@ use axolotl_chain::UnverifiedBlock;
 use axolotl_common::Height;
 use axolotl_engine::sync::{ChainDataSource, SourceWithBlocks};
 
-/// Sources that are asked at a time.
-const SOURCES: usize = 3;
-/// Most blocks of a chunk, and the bytes that it aims at.
-const CHUNK_BLOCKS: u64 = 2_048;
-const CHUNK_BYTES: u64 = 2 << 20;
-/// A round is smaller by this factor while the chain is busy: votes wait for the sync of the block log.
+/// The maximum number of sources that are asked at a time.
+const MAX_SOURCES_PER_ROUND: usize = 3;
+/// The maximum number of blocks in a chunk.
+const MAX_CHUNK_BLOCKS: u64 = 2_048;
+/// The size that a chunk aims at.
+const TARGET_CHUNK_BYTES: u64 = 2 << 20;
+/// A round is smaller by this factor while the chain is busy, because votes wait while the block
+/// log is synced to disk.
 const BUSY_DIVISOR: u64 = 4;
-/// A chunk is at most so many times as long as the last one: a stretch of large blocks may begin at any height.
-const GROWTH: u64 = 4;
-/// Time for which a source is not asked after it failed to answer, and for which the blocks that it lacked are not asked of it.
-const REST: Duration = Duration::from_secs(2);
-/// The same after a wrong answer.
-const REST_AFTER_WRONG: Duration = Duration::from_secs(10);
-/// Receipts count as lost when no source has given them for so long. Others may be away for a moment, or the registry may be
-/// starting a reader.
-const LOST_AFTER: Duration = Duration::from_secs(60);
-/// A source is slow if it holds up a round for this long, and another one is this many times as fast.
+/// A chunk is at most this many times as long as the previous one, because a run of large blocks
+/// may start at any height.
+const MAX_GROWTH_FACTOR: u64 = 4;
+/// How long a source is not asked after it failed to answer, and how long it is not asked for
+/// blocks that it lacked.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(2);
+/// How long a source is not asked after it sent a wrong block.
+const WRONG_BLOCK_BACKOFF: Duration = Duration::from_secs(10);
+/// Receipts count as lost when no source has served them for this long. Until then, a peer that has
+/// them may be briefly away, or the registry may be starting a reader of stored history.
+const MISSING_RECEIPTS_TIMEOUT: Duration = Duration::from_secs(60);
+/// A source is slow if it holds up a round for this long, and another source is [`SLOW_FACTOR`]
+/// times as fast.
 const SLOW_CHUNK_TIME: Duration = Duration::from_secs(2);
 const SLOW_FACTOR: f64 = 4.0;
 /// Time for which a slow source is passed over. A round lasts as long as its slowest chunk, so each
@@ -37,7 +44,7 @@ const SLOW_SOURCE_TTL: Duration = Duration::from_secs(10 * 60);
 
 /// Whether clients use the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
+pub(super) enum ChainLoad {
     Idle,
     Busy,
 }
@@ -56,10 +63,10 @@ impl Chunk {
     }
 }
 
-/// Why a chunk was of no use.
+/// Why fetching a chunk failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Miss {
-    /// A request has no answer.
+pub(super) enum FetchFailure {
+    /// A request got no answer.
     NoAnswer,
     /// The answers did not keep the minimum speed.
     TooSlow,
@@ -67,10 +74,10 @@ pub(super) enum Miss {
     NoBlock(Height),
     /// The source lacks the receipts of this block.
     NoReceipts(Height),
-    /// So many blocks are too large to be held at a time.
+    /// This many blocks already exceed the memory limit of a chunk.
     TooLarge(u64),
-    /// A block is not that of this chain.
-    Wrong,
+    /// A block does not belong to this chain.
+    WrongBlock,
 }
 
 /// How fast a chunk was fetched.
@@ -82,7 +89,10 @@ pub(super) struct FetchTiming {
 }
 
 impl FetchTiming {
-    pub(super) fn new(outcome: &Result<Vec<UnverifiedBlock>, Miss>, duration: Duration) -> Self {
+    pub(super) fn new(
+        outcome: &Result<Vec<UnverifiedBlock>, FetchFailure>,
+        duration: Duration,
+    ) -> Self {
         Self {
             bytes: outcome.as_deref().map_or(0, total_bytes),
             duration,
@@ -94,27 +104,31 @@ impl FetchTiming {
     }
 }
 
-/// What is known of a source that has failed.
+/// The limits on a source that has failed.
 #[derive(Clone, Copy, Debug)]
-struct Record {
-    /// Its last failure, and until when that counts.
-    miss: Miss,
-    until: Instant,
-    /// Most blocks of its next chunk. Halved by each gap, so that a few requests find where the gap ends.
-    most: u64,
+struct SourceBackoff {
+    last_failure: FetchFailure,
+    /// When `last_failure` stops restricting the source.
+    expires_at: Instant,
+    /// The maximum number of blocks in the source's next chunk. Each gap in the source's blocks
+    /// halves it, so that a few requests find where the gap ends.
+    max_blocks: u64,
 }
 
-impl Record {
-    /// Returns how many blocks up to `last` the source may be asked for.
-    fn allows(&self, last: u64, needs_receipts: bool, now: Instant) -> u64 {
-        match self.miss {
-            Miss::NoReceipts(_) if !needs_receipts => u64::MAX,
-            _ if now >= self.until => self.most,
-            Miss::NoBlock(gap) | Miss::NoReceipts(gap) if gap.0 <= last => {
-                self.most.min(last - gap.0)
+impl SourceBackoff {
+    /// Returns how many blocks, ending at height `last`, the source may be asked for.
+    fn allowed_blocks(&self, last: u64, needs_receipts: bool, now: Instant) -> u64 {
+        match self.last_failure {
+            FetchFailure::NoReceipts(_) if !needs_receipts => u64::MAX,
+            _ if now >= self.expires_at => self.max_blocks,
+            // Ask only for the blocks above the gap.
+            FetchFailure::NoBlock(gap) | FetchFailure::NoReceipts(gap) if gap.0 <= last => {
+                self.max_blocks.min(last - gap.0)
             }
-            Miss::NoBlock(_) | Miss::NoReceipts(_) | Miss::TooLarge(_) => self.most,
-            Miss::NoAnswer | Miss::TooSlow | Miss::Wrong => 0,
+            FetchFailure::NoBlock(_) | FetchFailure::NoReceipts(_) | FetchFailure::TooLarge(_) => {
+                self.max_blocks
+            }
+            FetchFailure::NoAnswer | FetchFailure::TooSlow | FetchFailure::WrongBlock => 0,
         }
     }
 }
@@ -122,54 +136,57 @@ impl Record {
 /// Plans the rounds of one backfill.
 #[derive(Debug)]
 pub(super) struct Planner {
-    /// Blocks that had about [`CHUNK_BYTES`] lately.
+    /// How many of the recently fetched blocks add up to about [`TARGET_CHUNK_BYTES`].
     chunk_blocks: u64,
-    rate: Option<NonZeroU32>,
+    max_blocks_per_second: Option<NonZeroU32>,
     /// Rotates the sources, so that all share the work.
-    turn: usize,
-    /// By the name of the source.
-    records: BTreeMap<String, Record>,
+    source_rotation: usize,
+    /// The sources that have failed, by name.
+    backoffs: BTreeMap<String, SourceBackoff>,
     /// Until when a source counts as slow, by its name.
     slow_until: BTreeMap<String, Instant>,
     /// When the sources first lacked the receipts of the next block.
-    without_receipts: Option<Instant>,
+    receipts_missing_since: Option<Instant>,
 }
 
 impl Planner {
-    pub(super) fn new(turn: usize, rate: Option<NonZeroU32>) -> Self {
+    pub(super) fn new(source_rotation: usize, max_blocks_per_second: Option<NonZeroU32>) -> Self {
         Self {
-            chunk_blocks: CHUNK_BLOCKS / GROWTH / GROWTH,
-            rate,
-            turn,
-            records: BTreeMap::new(),
+            chunk_blocks: MAX_CHUNK_BLOCKS / MAX_GROWTH_FACTOR / MAX_GROWTH_FACTOR,
+            max_blocks_per_second,
+            source_rotation,
+            backoffs: BTreeMap::new(),
             slow_until: BTreeMap::new(),
-            without_receipts: None,
+            receipts_missing_since: None,
         }
     }
 
-    fn chunk_blocks(&self, load: Load) -> u64 {
-        match load {
-            Load::Idle => self.chunk_blocks,
-            Load::Busy => self.chunk_blocks / BUSY_DIVISOR,
-        }
-        .clamp(1, CHUNK_BLOCKS)
+    fn chunk_blocks(&self, load: ChainLoad) -> u64 {
+        let blocks = match load {
+            ChainLoad::Idle => self.chunk_blocks,
+            ChainLoad::Busy => self.chunk_blocks / BUSY_DIVISOR,
+        };
+        blocks.clamp(1, MAX_CHUNK_BLOCKS)
     }
 
-    /// Returns the most blocks of the next round. Under a rate, a round lasts a second at most.
-    pub(super) fn round_blocks(&self, load: Load) -> u64 {
-        let most = self.chunk_blocks(load) * SOURCES as u64;
-        self.rate.map_or(most, |rate| most.min(rate.get().into()))
+    /// Returns the maximum number of blocks in the next round. Under a rate limit, a round has at
+    /// most one second's worth of blocks.
+    pub(super) fn round_blocks(&self, load: ChainLoad) -> u64 {
+        let max_blocks = self.chunk_blocks(load) * MAX_SOURCES_PER_ROUND as u64;
+        self.max_blocks_per_second
+            .map_or(max_blocks, |rate| max_blocks.min(rate.get().into()))
     }
 
-    /// Returns adjacent chunks from the top of `wanted` down, each from another source; none while no source can be asked.
+    /// Returns adjacent chunks from the top of `wanted` down, each from a different source. Returns
+    /// no chunk while no source can be asked.
     pub(super) fn plan(
         &mut self,
         wanted: RangeInclusive<u64>,
         offers: &[SourceWithBlocks],
-        load: Load,
+        load: ChainLoad,
         now: Instant,
     ) -> Vec<Chunk> {
-        self.turn += 1;
+        self.source_rotation += 1;
         self.slow_until.retain(|_, until| now < *until);
 
         // Slow peers and stored history are asked only if no other peer can give the next block.
@@ -180,37 +197,51 @@ impl Planner {
             offer.source.peer().is_some() && !is_slow
         });
         for offers in [&fast_peers, &all_offers] {
-            let chunks = self.chunks(&wanted, offers, load, true, now);
+            let chunks = self.assign_chunks(&wanted, offers, load, true, now);
             if !chunks.is_empty() {
                 return chunks;
             }
         }
 
-        // Older blocks must not wait for ever. Repair goes on asking for these receipts.
-        let mut chunks = self.chunks(&wanted, &all_offers, load, false, now);
-        let is_lost =
-            !chunks.is_empty() && now - *self.without_receipts.get_or_insert(now) >= LOST_AFTER;
-        chunks.truncate(usize::from(is_lost));
+        // No source can give the next block with its receipts. Once the receipts count as lost,
+        // fetch one chunk without them, so that older blocks do not wait for ever. The repair task
+        // keeps asking for the missing receipts.
+        let mut chunks = self.assign_chunks(&wanted, &all_offers, load, false, now);
+        let are_receipts_lost = !chunks.is_empty()
+            && now - *self.receipts_missing_since.get_or_insert(now) >= MISSING_RECEIPTS_TIMEOUT;
+        if are_receipts_lost {
+            chunks.truncate(1);
+        } else {
+            chunks.clear();
+        }
         chunks
     }
 
-    fn chunks(
+    /// Splits the top of `wanted` into adjacent chunks, at most one for each of `offers`.
+    fn assign_chunks(
         &self,
         wanted: &RangeInclusive<u64>,
         offers: &[&SourceWithBlocks],
-        load: Load,
+        load: ChainLoad,
         needs_receipts: bool,
         now: Instant,
     ) -> Vec<Chunk> {
+        // Returns the longest chunk ending at height `last` that the source may be asked for.
         let chunk_of = |offer: &SourceWithBlocks, last: u64| {
-            let record = self.records.get(&offer.source.to_string());
-            // A gap in a lower chunk would replace the record of the one that holds up the backfill.
-            if last < *wanted.end() && record.is_some_and(|record| now < record.until) {
+            let backoff = self.backoffs.get(&offer.source.to_string());
+
+            // A source that failed recently gets only the top chunk. A gap in a lower chunk would
+            // overwrite the record of the gap that holds up the backfill.
+            let is_top_chunk = last >= *wanted.end();
+            if !is_top_chunk && backoff.is_some_and(|backoff| now < backoff.expires_at) {
                 return None;
             }
-            let allowed =
-                record.map_or(u64::MAX, |record| record.allows(last, needs_receipts, now));
-            let first = last.saturating_sub(allowed.min(self.chunk_blocks(load)).checked_sub(1)?);
+
+            let allowed_blocks = backoff.map_or(u64::MAX, |backoff| {
+                backoff.allowed_blocks(last, needs_receipts, now)
+            });
+            let block_count = allowed_blocks.min(self.chunk_blocks(load));
+            let first = last.saturating_sub(block_count.checked_sub(1)?);
             let held = offer.held_blocks.range_containing(Height(last))?;
             Some(Chunk {
                 source: Arc::clone(&offer.source),
@@ -218,28 +249,32 @@ impl Planner {
                 needs_receipts,
             })
         };
-        let mut unused = offers.to_vec();
-        unused.rotate_left(self.turn % offers.len().max(1));
-        // Stored history passes through the registry, so it is asked only for what no peer gives.
-        unused.sort_by_key(|offer| offer.source.peer().is_none());
-        let (mut chunks, mut top) = (Vec::new(), Some(*wanted.end()));
-        while chunks.len() < SOURCES
-            && let Some(last) = top.filter(|top| wanted.contains(top))
-            && let Some((index, chunk)) = unused
+
+        let mut unused_offers = offers.to_vec();
+        unused_offers.rotate_left(self.source_rotation % offers.len().max(1));
+        // Stored history passes through the registry, so it is asked only for what no peer gives:
+        // it comes last, and only for the top chunk.
+        unused_offers.sort_by_key(|offer| offer.source.peer().is_none());
+
+        let mut chunks = Vec::new();
+        let mut highest_unassigned = Some(*wanted.end());
+        while chunks.len() < MAX_SOURCES_PER_ROUND
+            && let Some(last) = highest_unassigned.filter(|height| wanted.contains(height))
+            && let Some((index, chunk)) = unused_offers
                 .iter()
                 .enumerate()
                 .find_map(|(index, offer)| Some((index, chunk_of(offer, last)?)))
             && (chunks.is_empty() || chunk.source.peer().is_some())
         {
-            unused.remove(index);
-            top = chunk.heights.start().checked_sub(1);
+            unused_offers.remove(index);
+            highest_unassigned = chunk.heights.start().checked_sub(1);
             chunks.push(chunk);
         }
         chunks
     }
 
-    /// Finds the slow sources among those of one round. Only a comparison can, because this node's
-    /// own line may be slow.
+    /// Marks the slow sources of one round. Sources are compared with each other and not with a
+    /// fixed speed, because this node's own link may be slow.
     pub(super) fn compare_speeds(
         &mut self,
         chunks: &[Chunk],
@@ -260,39 +295,50 @@ impl Planner {
         }
     }
 
-    /// Sizes the next chunks by one that has arrived.
-    pub(super) fn arrived(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
+    /// Records that a chunk has arrived, and sizes the next chunks by the size of its blocks.
+    pub(super) fn record_success(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
         let bytes = total_bytes(blocks).max(1) as u64;
-        let fitting = chunk.count() * CHUNK_BYTES / bytes;
-        self.chunk_blocks = fitting
-            .min(GROWTH * self.chunk_blocks)
-            .clamp(1, CHUNK_BLOCKS);
-        self.without_receipts.take_if(|_| chunk.needs_receipts);
-        if let Some(record) = self.records.get_mut(&chunk.source.to_string()) {
-            record.most = record.most.saturating_mul(GROWTH);
+        let blocks_in_target_size = chunk.count() * TARGET_CHUNK_BYTES / bytes;
+        self.chunk_blocks = blocks_in_target_size
+            .min(MAX_GROWTH_FACTOR * self.chunk_blocks)
+            .clamp(1, MAX_CHUNK_BLOCKS);
+
+        if chunk.needs_receipts {
+            self.receipts_missing_since = None;
+        }
+        if let Some(backoff) = self.backoffs.get_mut(&chunk.source.to_string()) {
+            backoff.max_blocks = backoff.max_blocks.saturating_mul(MAX_GROWTH_FACTOR);
         }
     }
 
-    /// Notes why a chunk was of no use.
-    pub(super) fn missed(&mut self, chunk: &Chunk, miss: Miss, now: Instant) {
-        let (rest, most) = match miss {
-            Miss::TooLarge(fetched) => {
-                self.chunk_blocks = (fetched.min(chunk.count()) / GROWTH).max(1);
+    /// Records why a chunk failed. A chunk that was too large shrinks the next ones, and any other
+    /// failure restricts the chunk's source.
+    pub(super) fn record_failure(&mut self, chunk: &Chunk, failure: FetchFailure, now: Instant) {
+        let (duration, max_blocks) = match failure {
+            FetchFailure::TooLarge(fetched) => {
+                self.chunk_blocks = (fetched.min(chunk.count()) / MAX_GROWTH_FACTOR).max(1);
                 return;
             }
-            Miss::NoAnswer | Miss::TooSlow => (REST, u64::MAX),
-            Miss::Wrong => (REST_AFTER_WRONG, u64::MAX),
-            Miss::NoBlock(_) | Miss::NoReceipts(_) => (REST, chunk.count().div_ceil(2)),
+            FetchFailure::NoAnswer | FetchFailure::TooSlow => (FAILURE_BACKOFF, u64::MAX),
+            FetchFailure::WrongBlock => (WRONG_BLOCK_BACKOFF, u64::MAX),
+            FetchFailure::NoBlock(_) | FetchFailure::NoReceipts(_) => {
+                (FAILURE_BACKOFF, chunk.count().div_ceil(2))
+            }
         };
-        let until = now + rest;
-        self.records
-            .insert(chunk.source.to_string(), Record { miss, until, most });
+
+        let backoff = SourceBackoff {
+            last_failure: failure,
+            expires_at: now + duration,
+            max_blocks,
+        };
+        self.backoffs.insert(chunk.source.to_string(), backoff);
     }
 }
 
 fn total_bytes(blocks: &[UnverifiedBlock]) -> usize {
-    let size = |one: &UnverifiedBlock| {
-        one.block.len() + one.proof.size() + one.receipts.as_ref().map_or(0, |all| all.len())
+    let size = |block: &UnverifiedBlock| {
+        let receipt_bytes = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
+        block.block.len() + block.proof.size() + receipt_bytes
     };
     blocks.iter().map(size).sum()
 }

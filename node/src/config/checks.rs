@@ -13,11 +13,11 @@ use axolotl_common::{Hash, PublicKey, genesis::GenesisDocument};
 use axolotl_service::{registry_urls::RegistryUrls, user_file};
 use axolotl_storage::genesis_file::MAX_DOCUMENT_BYTES;
 
-/// Largest genesis document that is read when the settings are checked, bytes: parsed, it takes ten times as much memory.
-/// Larger ones are read as a stream, when the node starts.
+/// The largest genesis document that is read when the settings are checked. A parsed document takes
+/// ten times as much memory, so larger ones are only read as a stream, when the node starts.
 const MAX_CHECKED_BYTES: u64 = 4 << 20;
 
-/// Parses the URLs of a registry. A path is a prefix that a proxy removes.
+/// Parses the URLs of a registry. A URL may have a path, as a prefix that a proxy strips.
 pub(super) fn registry_url(list: &str) -> anyhow::Result<String> {
     let urls: RegistryUrls = list.parse()?;
     for url in urls.all() {
@@ -29,9 +29,11 @@ pub(super) fn registry_url(list: &str) -> anyhow::Result<String> {
     Ok(urls.reveal())
 }
 
-/// Peers keep eight addresses of a node, and need room for those at which they have reached it.
+/// Peers keep eight addresses per node. This limit leaves room for the addresses at which they have
+/// actually reached the node.
 const MAX_ADVERTISED_HOSTS: usize = 4;
 
+/// Parses a host name or an IP address, without a port.
 pub(super) fn host(host: &str) -> anyhow::Result<String> {
     let has_port = host.contains(':') && host.parse::<IpAddr>().is_err();
     ensure!(
@@ -41,7 +43,7 @@ pub(super) fn host(host: &str) -> anyhow::Result<String> {
     Ok(host.to_owned())
 }
 
-/// One host, or several that are separated by commas.
+/// Parses a comma-separated list of hosts.
 pub(super) fn hosts(list: &str) -> anyhow::Result<String> {
     let hosts: Vec<String> = list
         .split(',')
@@ -61,36 +63,40 @@ pub(super) fn peer_id(id: &str) -> anyhow::Result<PublicKey> {
     })
 }
 
-/// A peer to dial: host, TCP port and peer id.
+/// Parses the libp2p address of a peer to dial: host, TCP port and peer id.
 pub(super) fn peer_address(address: &str) -> anyhow::Result<String> {
     let fault = |why: &dyn fmt::Display| {
         Err(anyhow!(
             "{why}; expected /ip4/…/tcp/…/p2p/… or /dns4/…/tcp/…/p2p/…"
         ))
     };
+
     let parts: Vec<&str> = address.split('/').collect();
     let ["", kind, host, "tcp", port, "p2p", peer_id] = parts[..] else {
         return fault(&"it does not have these parts");
     };
-    let fits = match kind {
+
+    let is_valid_host = match kind {
         "ip4" => host.parse::<Ipv4Addr>().is_ok(),
         "ip6" => host.parse::<Ipv6Addr>().is_ok(),
         "dns" | "dns4" | "dns6" => !host.is_empty() && !host.contains([' ', ':']),
         _ => return fault(&format!("/{kind}/ is not spoken")),
     };
-    if !fits {
+    if !is_valid_host {
         return fault(&format!("{host:?} is not a valid host of that kind"));
     }
     if !port.parse::<u16>().is_ok_and(|port| port > 0) {
         return fault(&format!("{port:?} is not a valid port"));
     }
+
     match PublicKey::from_peer_id(peer_id) {
         Ok(_) => Ok(address.to_owned()),
         Err(error) => fault(&error),
     }
 }
 
-/// Checks that a genesis is the one that GENESIS_HASH names; `remedy` says what else may be wrong.
+/// Checks that a genesis is the one that GENESIS_HASH names. `remedy` is the advice for the case
+/// that GENESIS_HASH is right and the genesis is wrong.
 pub(crate) fn pinned(found: Hash, pinned: Hash, remedy: &str) -> anyhow::Result<()> {
     ensure!(
         found == pinned,
@@ -100,46 +106,50 @@ pub(crate) fn pinned(found: Hash, pinned: Hash, remedy: &str) -> anyhow::Result<
 }
 
 /// Advice for a GENESIS_FILE of another chain.
-pub(crate) const OTHER_FILE: &str = "specify the file of that chain";
+pub(crate) const WRONG_FILE_REMEDY: &str = "specify the file of that chain";
 /// Advice for a DATA_DIR of another chain.
-pub(crate) const OTHER_DIRECTORY: &str = "choose another data directory";
+pub(crate) const WRONG_DIRECTORY_REMEDY: &str = "choose another data directory";
 
 /// Checks that the genesis in a data directory, if there is one, is the pinned one. An unreadable
 /// genesis is reported when the directory is opened.
-pub(super) fn kept_genesis_is(data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
+pub(super) fn stored_genesis(data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
     let mut text = Vec::new();
     let path = data_dir.join("genesis.json");
     let read =
         File::open(path).and_then(|file| file.take(MAX_CHECKED_BYTES).read_to_end(&mut text));
+
     match read.map(|_| GenesisDocument::parse(&text)) {
-        Ok(Ok(kept)) => pinned(kept.hash(), hash, OTHER_DIRECTORY),
+        Ok(Ok(stored)) => pinned(stored.hash(), hash, WRONG_DIRECTORY_REMEDY),
         Ok(Err(_)) | Err(_) => Ok(()),
     }
 }
 
-/// Checks that a file is a genesis document with the pinned hash. Its accounts and fees are checked when
-/// the chain is opened.
+/// Checks that a file is a genesis document with the pinned hash. Its accounts and fees are checked
+/// when the chain is opened.
 pub(super) fn genesis_file(path: &Path, hash: Option<Hash>) -> anyhow::Result<()> {
-    let found = match fs::metadata(path) {
+    let metadata = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             bail!("{error}; `axolotl genesis make` writes one")
         }
-        found => found?,
+        result => result?,
     };
     ensure!(
-        found.is_file(),
+        metadata.is_file(),
         "expected a file, not a directory or a pipe"
     );
     ensure!(
-        found.len() <= MAX_DOCUMENT_BYTES,
+        metadata.len() <= MAX_DOCUMENT_BYTES,
         "{} bytes, at most {MAX_DOCUMENT_BYTES}",
-        found.len()
+        metadata.len()
     );
-    if found.len() > MAX_CHECKED_BYTES {
+
+    if metadata.len() > MAX_CHECKED_BYTES {
         return Ok(());
     }
     let document = GenesisDocument::parse(user_file::read(path)?.as_bytes())?;
-    hash.map_or(Ok(()), |hash| pinned(document.hash(), hash, OTHER_FILE))
+    hash.map_or(Ok(()), |hash| {
+        pinned(document.hash(), hash, WRONG_FILE_REMEDY)
+    })
 }
 
 #[cfg(test)]
@@ -154,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn registries_are_hosts() {
+    fn a_registry_url_needs_an_http_scheme_and_has_no_query_or_user() {
         for url in [
             "http://registry:9090",
             "http://127.0.0.1:1/",
@@ -208,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_genesis_is_a_document() {
+    fn a_genesis_file_must_be_a_valid_document_within_the_size_limit() {
         let directory = tempfile::tempdir().unwrap();
         refused(genesis_file(directory.path(), None), "expected a file");
         let none = directory.path().join("none");

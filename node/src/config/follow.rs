@@ -18,7 +18,8 @@ use axolotl_settings::{
 };
 use clap::{ArgAction, Args};
 
-/// Each is asked once a second, and may have some large answers under way.
+/// Upstreams are limited because each is polled once a second, and may have several large responses
+/// in flight.
 const MAX_UPSTREAMS: usize = 8;
 
 /// Following, and being followed.
@@ -79,24 +80,25 @@ fn upstream_url(text: &str) -> anyhow::Result<PrivateUrl> {
 /// The upstreams of a follower, and how it calls them.
 #[derive(Clone, Debug)]
 pub struct FollowSettings {
-    /// The preferred one first; at least one.
+    /// The URLs of the upstreams, the preferred one first. Never empty.
     pub upstreams: Vec<PrivateUrl>,
-    /// The token for those without credentials in their URL.
+    /// The token for the upstreams without credentials in their URL.
     pub token: Option<TokenFile>,
-    /// Whose certificates count.
+    /// The CAs that are trusted for HTTPS connections.
     pub trust: Trust,
-    /// The node that serves the blocks below the origin in their place.
+    /// Where the blocks before the genesis come from. If `None`, the upstreams are asked for them.
     pub history_url: Option<HistoryUrl>,
     /// How long the follower's clients cache a nonce.
     pub receipt_delay: Duration,
     /// Whether a send is answered only when its transaction is final.
     pub waits_for_finality: bool,
-    /// The proxy on the way to the upstreams and the old node.
+    /// The proxy settings for calls to the upstreams and to `history_url`.
     pub outbound: Outbound,
 }
 
 impl FollowSettings {
-    /// Returns the warning of a follower that serves JSON-RPC at this address, if it applies.
+    /// Returns a warning if serving JSON-RPC at `address` would expose data for which the upstreams
+    /// require credentials.
     pub(super) fn republishing(&self, address: IpAddr, access: &RpcAccess) -> Option<Republishing> {
         let exposure = Exposure {
             sends_token: self.token.is_some(),
@@ -126,30 +128,35 @@ impl FollowArgs {
                 upstreams.push(url);
             }
         }
+
         if upstreams.len() > MAX_UPSTREAMS {
             faults.add(format!(
                 "FOLLOW has {} URLs; specify at most {MAX_UPSTREAMS}",
                 upstreams.len()
             ));
         }
-        let own = self
+
+        let configured_cas = self
             .follow_ca_file
             .map(|file| Trust::following(file, ca_hash_in));
         let trust = match faults
-            .check_transient("FOLLOW_CA_FILE", own.transpose())
+            .check_transient("FOLLOW_CA_FILE", configured_cas.transpose())
             .flatten()
         {
-            // Upstreams of several members may have a private CA or a public one.
+            // Trust the system's CAs too: the upstreams may belong to several members, some with a
+            // private CA and some with a public one.
             Some(Trust::Reloaded(current)) => {
                 Trust::Reloaded(std::sync::Arc::new(move || current().with_system()))
             }
             _ => Trust::System,
         };
+
         let token = faults.load(
             "FOLLOW_TOKEN_FILE",
             self.follow_token_file.as_deref(),
             TokenFile::open,
         );
+
         (!upstreams.is_empty()).then_some(FollowSettings {
             upstreams,
             token,

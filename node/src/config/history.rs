@@ -10,10 +10,12 @@ use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 const SEGMENTS_PER_BUDGET: u64 = 16;
 /// Default of `STATE_HISTORY`.
 const STATE_TTL: Duration = Duration::from_secs(30 * 60);
-/// The same on a development chain, where yesterday's transaction should still have a trace.
+/// Default of `STATE_HISTORY` on a development chain, where yesterday's transaction should still
+/// have a trace.
 const DEVELOPMENT_STATE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What a node keeps for clients' lookups. The genesis, which is read later, decides what the settings leave open.
+/// What a node keeps for clients' lookups. The defaults of unset fields depend on the genesis,
+/// which is read after the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lookups {
     pub(super) state_history: Option<StateHistory>,
@@ -23,9 +25,10 @@ pub struct Lookups {
 impl Lookups {
     /// Returns how far back the state of blocks is kept.
     pub(crate) fn state_history(self, is_development: bool) -> StateHistory {
-        let default = match is_development {
-            true => DEVELOPMENT_STATE_TTL,
-            false => STATE_TTL,
+        let default = if is_development {
+            DEVELOPMENT_STATE_TTL
+        } else {
+            STATE_TTL
         };
         self.state_history.unwrap_or(StateHistory::Time(default))
     }
@@ -41,14 +44,14 @@ impl Lookups {
     }
 }
 
-/// Which blocks a node keeps by its settings.
+/// Which blocks a node keeps, according to its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
     /// Every block.
     All,
-    /// So many of the newest.
+    /// This number of the newest blocks.
     Blocks(u64),
-    /// As many as fit, with all other data, into so many bytes.
+    /// As many blocks as fit into this number of bytes, together with all other data.
     Bytes(u64),
 }
 
@@ -56,13 +59,14 @@ impl Retention {
     pub(super) fn of(blocks: BlocksKept, budget: Option<u64>, state: Option<StateHistory>) -> Self {
         match (blocks.0, budget) {
             (Some(blocks), _) => Self::Blocks(blocks),
-            // The successor of an archive node replays its blocks.
+            // An archive node keeps every block despite a budget, because its replacement has to
+            // replay them.
             (None, Some(bytes)) if state != Some(StateHistory::All) => Self::Bytes(bytes),
             (None, _) => Self::All,
         }
     }
 
-    /// Returns how many blocks below the head are kept. `u64::MAX` if their number is not limited.
+    /// Returns how many blocks below the head are kept, or `u64::MAX` if there is no limit.
     pub(crate) fn retained_blocks(self) -> u64 {
         match self {
             Self::Blocks(blocks) => blocks.max(MIN_RETAINED_BLOCKS),
@@ -72,10 +76,10 @@ impl Retention {
 
     /// Returns the size of a segment of the block log.
     pub(crate) fn segment_bytes(self) -> u64 {
-        let usual = BLOCK_LOG_OPTIONS.segment_bytes;
+        let default_bytes = BLOCK_LOG_OPTIONS.segment_bytes;
         match self {
-            Self::Bytes(budget) => usual.min(budget / SEGMENTS_PER_BUDGET),
-            Self::All | Self::Blocks(_) => usual,
+            Self::Bytes(budget) => default_bytes.min(budget / SEGMENTS_PER_BUDGET),
+            Self::All | Self::Blocks(_) => default_bytes,
         }
     }
 }
@@ -91,19 +95,21 @@ impl FromStr for StateKept {
         if text.eq_ignore_ascii_case("all") {
             return Ok(Self(StateHistory::All));
         }
+
         if let Ok(blocks) = text.parse() {
             return match blocks {
                 MIN_STATE_BLOCKS.. => Ok(Self(StateHistory::Blocks(blocks))),
                 _ => Err("expected 128 blocks at least"),
             };
         }
+
         let time = user_file::value::duration(text);
-        let expected = "expected a time such as 30m, a number of blocks, or all";
-        Ok(Self(StateHistory::Time(time.map_err(|_| expected)?)))
+        let time = time.map_err(|_| "expected a time such as 30m, a number of blocks, or all")?;
+        Ok(Self(StateHistory::Time(time)))
     }
 }
 
-/// The value of `HISTORY_BLOCKS`: how many blocks are kept, or all.
+/// The value of `HISTORY_BLOCKS`: how many blocks are kept. `None` means all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlocksKept(pub(super) Option<u64>);
 
@@ -111,9 +117,12 @@ impl FromStr for BlocksKept {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.parse() {
-            _ if text.eq_ignore_ascii_case("all") => Ok(Self(None)),
-            Ok(MIN_RETAINED_BLOCKS..) => Ok(Self(text.parse().ok())),
+        if text.eq_ignore_ascii_case("all") {
+            return Ok(Self(None));
+        }
+
+        match text.parse::<u64>() {
+            Ok(blocks @ MIN_RETAINED_BLOCKS..) => Ok(Self(Some(blocks))),
             Ok(_) => Err("expected 1000 blocks at least"),
             Err(_) => Err("expected a number of blocks, or all"),
         }
@@ -125,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_a_number_or_all() {
+    fn history_settings_parse_as_a_time_a_block_count_or_all() {
         let read = |text: &str| text.parse().map(|StateKept(kept)| kept);
         assert_eq!(read("all"), Ok(StateHistory::All));
         assert_eq!(read("128"), Ok(StateHistory::Blocks(128)));

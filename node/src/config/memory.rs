@@ -1,32 +1,38 @@
-//! The memory that a node plans for.
+//! The default memory budget of a node.
 
 use std::{fs, path::Path};
 
-/// The budget without a setting or a limit: that of a container in the Compose file.
-const DEFAULT_BYTES: u64 = 512 << 20;
+/// The budget if neither a setting nor a cgroup limit gives one. It equals the limit of a container
+/// in the Compose file.
+const DEFAULT_BUDGET_BYTES: u64 = 512 << 20;
 
 /// Returns the memory limit of this process's container or service, or the default.
 pub(super) fn default_budget() -> u64 {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(DEFAULT_BYTES)
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(DEFAULT_BUDGET_BYTES)
 }
 
-/// Returns the lowest limit of a process's control groups and their ancestors, in version 1 or 2 (cgroups(7)). A container may
-/// see its own group at the root, whatever its path is.
+/// Returns the lowest memory limit of a process's control groups and their ancestors, in version 1
+/// or 2 of cgroups(7). `groups` is the content of `/proc/self/cgroup`. The root is read too,
+/// because a container may see its own group there, whatever the group's path is.
 fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
     let limit_of = |line: &str| {
+        // Each line has the form `ID:CONTROLLERS:/GROUP`. In version 2, CONTROLLERS is empty.
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
         let (mount, file) = match controllers {
             "" => (root.to_owned(), "memory.max"),
             "memory" => (root.join("memory"), "memory.limit_in_bytes"),
             _ => return None,
         };
+
         let read = |group| fs::read_to_string(mount.join(group).join(file)).ok();
-        let limits = Path::new(group).ancestors().filter_map(read);
-        limits
+        Path::new(group)
+            .ancestors()
+            .filter_map(read)
             .filter_map(|text| text.trim().parse::<u64>().ok())
             .min()
     };
+
     // For no limit, version 2 writes `max` and version 1 a number near 2^63.
     groups
         .lines()

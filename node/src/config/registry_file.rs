@@ -8,15 +8,18 @@ use axolotl_settings::{Role, SettingsFile, Sources};
 
 pub(crate) const SETTING: &str = "REGISTRY_URL";
 
-/// Returns the settings file, if it decides the registry's URL. A flag or variable outranks it.
+/// Returns the settings file, if it decides the registry's URL. A flag or variable overrides the
+/// file.
 pub(super) fn file_with_url(sources: &Sources) -> Option<PathBuf> {
     let file = sources.config.clone()?;
     let path = file.path.clone();
 
-    let in_effect = sources.get(Role::Node, SETTING)?.text;
-    let is_decisive = sources.variable(SETTING).is_none() && url_in(file) == Some(in_effect);
-    // A pipe can be read only once.
-    (is_decisive && path.is_file()).then_some(path)
+    let effective_url = sources.get(Role::Node, SETTING)?.text;
+    let is_url_from_file =
+        sources.variable(SETTING).is_none() && url_in(file) == Some(effective_url);
+
+    // Only a regular file can be reloaded: a pipe can be read only once.
+    (is_url_from_file && path.is_file()).then_some(path)
 }
 
 fn url_in(file: SettingsFile) -> Option<String> {

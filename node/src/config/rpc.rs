@@ -1,4 +1,4 @@
-//! Who may use JSON-RPC, and its bounds that users may want to change.
+//! The settings of JSON-RPC: access control, TLS and limits.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -17,9 +17,10 @@ use clap::Args;
 
 use super::INTERVALS;
 
-/// Below this time, searches would end before they begin: part of it is kept for writing the answer.
+/// The lowest `RPC_TIMEOUT`. Part of the timeout is reserved for writing the response, so a shorter
+/// one would leave no time for searches.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes for other answers while the largest one is sent.
+/// The memory for other responses while the largest one is sent.
 const OTHER_ANSWERS_BYTES: usize = 16 << 20;
 
 /// Bounds of JSON-RPC.
@@ -42,7 +43,8 @@ pub(super) struct RpcArgs {
     /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`, or with lines of
     /// `NAME SECRET METHODS`; if unset, no token is required. Reloaded without a restart. A gateway in front of this node
     /// needs the same file.
-    // Not `Input::Reloaded`: a container has a copy, and `stale_settings` must report that it keeps a revoked token.
+    // Not `Input::Reloaded`: a container has a copy of the file, and `stale_settings` must report
+    // that the copy still holds a revoked token.
     #[arg(long, env = "RPC_TOKEN_FILE", add = Input::File, add = Security)]
     rpc_token_file: Option<PathBuf>,
     /// File with the secret for Engine API style JSON Web Tokens (HS256, 32 bytes in hex), which JSON-RPC then also
@@ -76,7 +78,7 @@ pub(super) struct RpcArgs {
 }
 
 impl RpcArgs {
-    /// Reads who may call, and what.
+    /// Loads the credentials that clients may use, and the methods that they may call.
     pub(super) fn access(&self, faults: &mut Faults) -> RpcAccess {
         let expected = ExpectedClaims {
             issuer: self.jwt_issuer.clone(),
@@ -102,7 +104,7 @@ impl RpcArgs {
         }
     }
 
-    /// Reads the certificate, if one is named.
+    /// Loads the TLS certificate, if one is configured.
     pub(super) fn tls(self, faults: &mut Faults) -> Option<ServerTls> {
         faults.check(
             "TLS_CERT_FILE, TLS_KEY_FILE",

@@ -135,7 +135,7 @@ fn all_faults_are_reported_at_once() {
     }
 }
 #[test]
-fn empty_values_are_none_or_faults() {
+fn an_empty_value_counts_as_unset_or_is_an_error() {
     let line = [
         "--node-id=",
         "--registry-url=http://registry:9090",
@@ -160,7 +160,7 @@ fn empty_values_are_none_or_faults() {
 }
 
 #[test]
-fn only_a_setting_limits_the_blocks() {
+fn all_blocks_are_retained_unless_a_setting_limits_them() {
     let retention = |flags: &[&str]| {
         let line = [&["--registry-url=http://registry:9090"], flags].concat();
         read(&line).map(|config| config.retention)

@@ -1,4 +1,4 @@
-//! Where traces go, and how many there are.
+//! The settings for exporting transaction traces: the collector and the sampling ratio.
 
 use axolotl_service::traces::endpoint;
 use axolotl_settings::value;
@@ -8,7 +8,7 @@ use reqwest::Url;
 /// Settings of traces.
 #[derive(Clone, Debug)]
 pub struct TraceSettings {
-    /// The collector.
+    /// The URL of the OTLP collector.
     pub endpoint: Url,
     /// Share of the transactions that are traced, from 0 to 1.
     pub share: f64,
@@ -27,7 +27,7 @@ pub(super) struct TraceArgs {
 }
 
 impl TraceArgs {
-    /// Returns the settings, if traces are wanted.
+    /// Returns the settings, or `None` if tracing is off.
     pub(super) fn settings(self) -> Option<TraceSettings> {
         Some(TraceSettings {
             endpoint: self.otlp_endpoint?,

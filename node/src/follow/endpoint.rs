@@ -32,14 +32,14 @@ use crate::config::FollowSettings;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// An idle connection is closed before the upstream does it, which is after 30 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The largest answer of a peer, in Base64 and its envelope.
+/// The size of the largest sync response of a peer, in Base64 and with its JSON-RPC envelope.
 pub(super) const MAX_SYNC_BYTES: usize = MAX_SYNC_RESPONSE_BYTES / 3 * 4 + (4 << 10);
 
-/// Why an upstream is of no use at present. No variant has a secret of its URL.
+/// Why an upstream is unusable at present. No variant contains a secret from the upstream's URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Trouble {
+pub(crate) enum UpstreamFailure {
     #[error("has not answered yet")]
-    Unheard,
+    NotYetAnswered,
     #[error("is unreachable: {why}")]
     Unreachable { why: String },
     #[error("does not answer in time: {0}")]
@@ -68,24 +68,25 @@ pub(crate) enum Trouble {
     Invalid,
 }
 
-/// What one request may take.
+/// The limits of one request.
 #[derive(Clone, Copy)]
-pub(super) struct Bounds {
-    pub(super) time: Duration,
-    pub(super) bytes: usize,
+pub(super) struct RequestLimits {
+    pub(super) timeout: Duration,
+    pub(super) max_response_bytes: usize,
 }
 
+/// The HTTP client for one upstream.
 pub(super) struct Endpoint {
     http: reqwest::Client,
-    /// As it was given, without credentials.
+    /// The configured URL, without its credentials.
     url: String,
     credentials: Option<HeaderValue>,
     token: Option<TokenFile>,
     route: Route,
     secrets: Secrets,
-    /// This follower, by which a gateway chooses its node.
-    follower: String,
-    /// Bytes of all answers to sync requests.
+    /// The peer ID of this follower. A gateway uses it to choose the node that serves the follower.
+    follower_peer_id: String,
+    /// The total size of all responses to sync requests.
     pub(super) received_bytes: ByteCounter,
 }
 
@@ -95,12 +96,17 @@ impl fmt::Display for Endpoint {
     }
 }
 
+/// Returns a JSON-RPC request object.
 pub(super) fn call(id: usize, method: &str, params: &Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
 }
 
 impl Endpoint {
-    pub(super) fn all(settings: &FollowSettings, follower: &str) -> reqwest::Result<Vec<Self>> {
+    /// Creates an endpoint for each configured upstream. They share one HTTP client.
+    pub(super) fn all(
+        settings: &FollowSettings,
+        follower_peer_id: &str,
+    ) -> reqwest::Result<Vec<Self>> {
         let http = settings
             .outbound
             .apply(http_client::trusting(settings.trust.clone()))?
@@ -109,10 +115,11 @@ impl Endpoint {
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()?;
+
         let endpoint = |upstream: &PrivateUrl| {
-            let given = upstream.reveal_parts();
-            let (url, credentials) = basic_auth::split(given.as_str());
-            let route = settings.outbound.route(given);
+            let configured_url = upstream.reveal_parts();
+            let (url, credentials) = basic_auth::split(configured_url.as_str());
+            let route = settings.outbound.route(configured_url);
             Self {
                 http: http.clone(),
                 url,
@@ -120,26 +127,27 @@ impl Endpoint {
                 token: settings.token.clone(),
                 secrets: route.secrets(),
                 route,
-                follower: follower.to_owned(),
+                follower_peer_id: follower_peer_id.to_owned(),
                 received_bytes: ByteCounter::default(),
             }
         };
         Ok(settings.upstreams.iter().map(endpoint).collect())
     }
 
-    /// Returns the name under which sync knows it. It outlasts a restart, so that a state sync resumes.
+    /// Returns the key by which sync identifies this upstream. The key is derived from the URL, so
+    /// that a state sync can resume after a restart.
     pub(super) fn key(&self) -> PublicKey {
         PublicKey(keccak256(&self.url).0)
     }
 
-    /// Returns the credentials of its URL, or else the current token.
+    /// Returns the credentials from the upstream's URL, or else the current token.
     fn authorization(&self) -> Option<HeaderValue> {
         let token = || Some(self.token.as_ref()?.outgoing()?.header());
         self.credentials.clone().or_else(token)
     }
 
-    /// Returns what must not be quoted from its answers. A proxy may repeat the request in them,
-    /// with the URL and the token.
+    /// Returns the secrets to hide when quoting the upstream's responses. A proxy may echo the
+    /// request, including the URL and the token.
     pub(super) fn current_secrets(&self) -> Secrets {
         match self.token.as_ref().and_then(TokenFile::outgoing) {
             Some(token) => self.secrets.clone().with(token.reveal()),
@@ -147,7 +155,7 @@ impl Endpoint {
         }
     }
 
-    /// Returns how the gateway's code asks it for blocks below the origin.
+    /// Returns the endpoint that the embedded gateway uses to request blocks before the genesis.
     pub(super) fn for_old_history(&self) -> OldEndpoint {
         OldEndpoint {
             http: self.http.clone(),
@@ -158,77 +166,87 @@ impl Endpoint {
         }
     }
 
-    /// Posts calls in the name of `clients`, the nearest last, and returns the body of the response.
+    /// Posts `calls` on behalf of `client`, and returns the body of the response.
     pub(super) async fn post(
         &self,
         calls: &Value,
         client: Option<ClientPath>,
-        bounds: Bounds,
-    ) -> Result<Vec<u8>, Trouble> {
-        self.post_counting(calls, client, bounds, |_| {}).await
+        limits: RequestLimits,
+    ) -> Result<Vec<u8>, UpstreamFailure> {
+        self.post_counting(calls, client, limits, |_| {}).await
     }
 
-    /// As [`Self::post`], and passes the length of each piece of the body to `count`.
+    /// Posts like [`Self::post`], and passes the length of each piece of the body to `count`.
     async fn post_counting(
         &self,
         calls: &Value,
         client: Option<ClientPath>,
-        bounds: Bounds,
+        limits: RequestLimits,
         count: impl Fn(usize),
-    ) -> Result<Vec<u8>, Trouble> {
-        let mut request = self.http.post(&self.url).json(calls).timeout(bounds.time);
+    ) -> Result<Vec<u8>, UpstreamFailure> {
+        let mut request = self
+            .http
+            .post(&self.url)
+            .json(calls)
+            .timeout(limits.timeout);
         if let Some(authorization) = self.authorization() {
             request = request.header(AUTHORIZATION, authorization);
         }
         if let Some(client) = client {
             request = request.header(FORWARDED_FOR, client.to_header());
         }
-        let unreachable = |error| Trouble::Unreachable {
+
+        let unreachable = |error| UpstreamFailure::Unreachable {
             why: self.secrets.hide(&self.route.failure(&error)),
         };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
-        let body = read_body_counting(response, bounds.bytes, count)
+        let body = read_body_counting(response, limits.max_response_bytes, count)
             .await
             .map_err(unreachable)?;
         if status.is_success() {
-            return body.ok_or(Trouble::TooLarge);
+            return body.ok_or(UpstreamFailure::TooLarge);
         }
+
+        // An error status without a JSON-RPC error may come from the proxy instead of the upstream.
         let body = body.unwrap_or_default();
         let secrets = self.current_secrets();
         let refusal = response::refusal(&body, &secrets);
         if refusal.is_none()
             && let Some(why) = self.route.refusal(status)
         {
-            return Err(Trouble::Unreachable { why });
+            return Err(UpstreamFailure::Unreachable { why });
         }
+
         let quote = refusal.map_or_else(|| secrets.quote(&body), |refusal| refusal.message);
         Err(match status {
-            StatusCode::UNAUTHORIZED => Trouble::Unauthorized { message: quote },
-            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Trouble::NoJsonRpc(status),
-            status => Trouble::Status { status, quote },
+            StatusCode::UNAUTHORIZED => UpstreamFailure::Unauthorized { message: quote },
+            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
+                UpstreamFailure::NoJsonRpc(status)
+            }
+            status => UpstreamFailure::Status { status, quote },
         })
     }
 
-    /// Returns the borsh form of the answer to a request. A short answer must arrive within
-    /// `period`, and a long one must keep the floor of speed in each period.
+    /// Sends a sync request, and returns the Borsh-encoded response. A short response must arrive
+    /// within `period`, and a long one must keep the minimum speed in each period.
     pub(super) async fn sync_bytes(
         &self,
         request: &SyncRequest,
         period: Duration,
-    ) -> Result<Vec<u8>, Trouble> {
+    ) -> Result<Vec<u8>, UpstreamFailure> {
         let call = call(
             1,
             METHOD,
-            &json!([protocol::encode(request), self.follower]),
+            &json!([protocol::encode(request), self.follower_peer_id]),
         );
-        let bounds = Bounds {
-            time: SYNC_STREAM_TIMEOUT,
-            bytes: MAX_SYNC_BYTES,
+        let limits = RequestLimits {
+            timeout: SYNC_STREAM_TIMEOUT,
+            max_response_bytes: MAX_SYNC_BYTES,
         };
 
         let received = ByteCounter::default();
-        let transfer = self.post_counting(&call, None, bounds, |bytes| {
+        let transfer = self.post_counting(&call, None, limits, |bytes| {
             received.add(bytes);
             self.received_bytes.add(bytes);
         });
@@ -239,11 +257,13 @@ impl Endpoint {
         response::sync_answer(&body, &self.current_secrets())
     }
 
+    /// Sends a sync request like [`Self::sync_bytes`], and decodes the response.
     pub(super) async fn sync<T: BorshDeserialize>(
         &self,
         request: &SyncRequest,
         period: Duration,
-    ) -> Result<T, Trouble> {
-        borsh::from_slice(&self.sync_bytes(request, period).await?).map_err(|_| Trouble::Malformed)
+    ) -> Result<T, UpstreamFailure> {
+        let bytes = self.sync_bytes(request, period).await?;
+        borsh::from_slice(&bytes).map_err(|_| UpstreamFailure::Malformed)
     }
 }

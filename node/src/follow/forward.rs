@@ -1,6 +1,6 @@
-//! Forwards clients' calls to the primary upstream, and to the others when that does not answer.
+//! Forwards clients' calls to the primary upstream, and to the others if the primary fails.
 //!
-//! Every such call can be repeated: a pool takes a transaction once.
+//! Every forwarded call is safe to repeat, because a txpool accepts a transaction only once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,60 +12,73 @@ use tokio::sync::Semaphore;
 
 use super::{
     Follower,
-    endpoint::{Bounds, Endpoint, Trouble, call},
+    endpoint::{Endpoint, RequestLimits, UpstreamFailure, call},
     response,
 };
 
-/// Time for an upstream while there is another one to ask, within a call's default 5 s.
+/// The timeout for an upstream while another one remains to be tried. It fits into the default 5 s
+/// of a client's call.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for the last one. The deadline of the client's call usually ends it earlier.
-const LAST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Memory for short responses, and again for long ones. Each call reserves the most that it may get.
+/// The timeout for the last upstream. The client's call usually reaches its deadline earlier.
+const LAST_UPSTREAM_TIMEOUT: Duration = Duration::from_secs(30);
+/// The size of each of the two memory budgets, for short and for long responses. A call reserves
+/// the size of the largest response that it may get.
 const BUDGET_BYTES: usize = 2 * MAX_FORWARDED_BYTES;
 /// The least that a call reserves, which also limits the connections to 128.
 const MIN_RESERVED_BYTES: usize = 512 << 10;
 
+/// Forwards calls to the upstreams, within a memory budget for their responses.
 pub(crate) struct Forwarding {
     follower: Arc<Follower>,
-    /// For short answers, so that a transaction never waits behind a listing of the pool.
-    short: Semaphore,
-    long: Semaphore,
+    /// Short responses have their own budget, so that a transaction never waits behind a listing of
+    /// the txpool.
+    short_response_budget: Semaphore,
+    long_response_budget: Semaphore,
 }
 
 impl Forwarding {
     pub(crate) fn new(follower: Arc<Follower>) -> Self {
         Self {
             follower,
-            short: Semaphore::new(BUDGET_BYTES),
-            long: Semaphore::new(BUDGET_BYTES),
+            short_response_budget: Semaphore::new(BUDGET_BYTES),
+            long_response_budget: Semaphore::new(BUDGET_BYTES),
         }
     }
 
+    /// Tries the usable upstreams in order, and returns the answers of the first that responds.
     async fn ask_any(&self, calls: Forwarded<'_>) -> Result<Vec<Relayed>, RpcError> {
-        let bytes = calls.max_bytes.min(MAX_FORWARDED_BYTES);
-        let budget = if bytes >= MAX_FORWARDED_BYTES / 2 {
-            &self.long
+        let max_response_bytes = calls.max_bytes.min(MAX_FORWARDED_BYTES);
+        let budget = if max_response_bytes >= MAX_FORWARDED_BYTES / 2 {
+            &self.long_response_budget
         } else {
-            &self.short
+            &self.short_response_budget
         };
-        let _memory = budget
-            .acquire_many(bytes.max(MIN_RESERVED_BYTES) as u32)
+        let _memory_permit = budget
+            .acquire_many(max_response_bytes.max(MIN_RESERVED_BYTES) as u32)
             .await;
+
         let usable = Vec::from_iter(self.follower.roster.lock().usable());
-        for (place, index) in usable.iter().enumerate() {
+        for (position, index) in usable.iter().enumerate() {
             let upstream = &self.follower.upstreams[*index].endpoint;
-            let time = if place + 1 < usable.len() {
+            let has_fallback = position + 1 < usable.len();
+            let timeout = if has_fallback {
                 FAILOVER_TIMEOUT
             } else {
-                LAST_TIMEOUT
+                LAST_UPSTREAM_TIMEOUT
             };
-            match ask(upstream, &calls, Bounds { time, bytes }).await {
+
+            let limits = RequestLimits {
+                timeout,
+                max_response_bytes,
+            };
+            match ask(upstream, &calls, limits).await {
                 Ok(answers) => return Ok(answers),
                 Err(trouble) => {
                     tracing::debug!(%upstream, %trouble, "a forwarded call has no answer");
                 }
             }
         }
+
         let text = "this follower has no upstream that answers; try again. A transaction may have arrived, so resend the same one";
         Err(RpcError::server(text.into()).because(NO_UPSTREAM))
     }
@@ -84,17 +97,17 @@ impl axolotl_rpc::Upstream for Forwarding {
 async fn ask(
     upstream: &Endpoint,
     calls: &Forwarded<'_>,
-    bounds: Bounds,
-) -> Result<Vec<Relayed>, Trouble> {
-    let all = calls.params.iter().enumerate();
-    let batch = Value::from_iter(all.map(|(id, params)| call(id, calls.method, params)));
+    limits: RequestLimits,
+) -> Result<Vec<Relayed>, UpstreamFailure> {
+    let requests = calls
+        .params
+        .iter()
+        .enumerate()
+        .map(|(id, params)| call(id, calls.method, params));
+    let batch = Value::from_iter(requests);
     let is_single = calls.params.len() == 1;
-    let body = upstream
-        .post(
-            if is_single { &batch[0] } else { &batch },
-            calls.client,
-            bounds,
-        )
-        .await?;
+    let request = if is_single { &batch[0] } else { &batch };
+
+    let body = upstream.post(request, calls.client, limits).await?;
     response::relayed(&body, calls.params.len(), &upstream.current_secrets())
 }

@@ -1,5 +1,5 @@
-//! Joins the gateway's code to a follower's JSON-RPC server (decision 89). Neither package knows
-//! the other.
+//! Adapters that put an embedded gateway in front of a follower's JSON-RPC server (decision 89).
+//! Neither package depends on the other.
 
 use std::{io, sync::Arc};
 
@@ -40,7 +40,7 @@ impl LocalNode for ServerBehind {
     }
 }
 
-/// Returns what starts the gateway of a follower; `None` for any other node.
+/// Returns a function that starts a follower's embedded gateway, or `None` for any other node.
 pub(crate) fn front(
     config: &Config,
     follower: Option<Arc<Follower>>,

@@ -1,4 +1,4 @@
-//! The genesis from an upstream. Nothing is stored before it has the expected hash.
+//! Downloads the genesis from an upstream. Nothing is stored before it has the expected hash.
 
 use std::{
     fs::File,
@@ -34,21 +34,23 @@ use tokio::{
 
 use super::{
     Follower,
-    endpoint::{Endpoint, Trouble},
+    endpoint::{Endpoint, UpstreamFailure},
 };
 use crate::{admin::Readiness, config::Config};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A longer document is downloaded only if no upstream gives a shorter one or a summary, so that a liar cannot delay the others.
-const SMALL_BYTES: u64 = 32 << 20;
-/// Each part but the last has at least this length, so that a download ends.
+/// A longer document is downloaded only if no upstream gives a shorter one or a summary. Otherwise
+/// a dishonest upstream could delay the others with a huge document.
+const SMALL_DOCUMENT_BYTES: u64 = 32 << 20;
+/// Each part but the last must have at least this length, so that an upstream cannot drag out a
+/// download with tiny parts.
 const MIN_PART_BYTES: usize = 1 << 20;
 
 /// Why an upstream gave no genesis.
 #[derive(Debug, thiserror::Error)]
-enum Miss {
+enum GenesisFetchError {
     #[error(transparent)]
-    Upstream(#[from] Trouble),
+    Upstream(#[from] UpstreamFailure),
     #[error("sends the genesis too slowly: {0}")]
     TooSlow(#[from] TooSlow),
     #[error("has no genesis to give; set GENESIS_FILE, or add another upstream")]
@@ -61,7 +63,8 @@ enum Miss {
     Disk(#[from] io::Error),
 }
 
-/// Stores the genesis of the first upstream that has the right one. `download` is a file for it.
+/// Stores the genesis of the first upstream that has the right one. Retries until one does.
+/// `download` is the path of the temporary file.
 pub(crate) async fn fetch(
     follower: &Follower,
     config: &Config,
@@ -70,58 +73,72 @@ pub(crate) async fn fetch(
     readiness: &watch::Sender<Readiness>,
 ) -> anyhow::Result<GenesisHead> {
     let mut warnings = LogThrottle::default();
-    let expected = |hash: Hash| match config.genesis_hash {
-        Some(pinned) if pinned != hash => Err(Miss::from(Trouble::OtherChain(hash))),
+    let check_hash = |hash: Hash| match config.genesis_hash {
+        Some(pinned) if pinned != hash => {
+            Err(GenesisFetchError::from(UpstreamFailure::OtherChain(hash)))
+        }
         _ => Ok(()),
     };
-    // Without a hash, only the blocks from its origin up to the trusted one can prove a genesis.
-    let provable = |head: GenesisHead| {
-        expected(head.document.hash())?;
+
+    // Without a pinned hash, a genesis can only be proven by the blocks from its origin up to the
+    // trusted block, so its origin must lie below that block.
+    let check_provable = |head: GenesisHead| {
+        check_hash(head.document.hash())?;
         let origin = head.document.origin().height();
         match (config.genesis_hash, config.trusted_block) {
-            (None, Some(trusted)) if origin >= trusted.height => Err(Miss::AboveTrusted),
+            (None, Some(trusted)) if origin >= trusted.height => {
+                Err(GenesisFetchError::AboveTrusted)
+            }
             _ => Ok(head),
         }
     };
 
     // A slow upstream is given up only if there is another one to ask.
-    let has_choice = follower.upstreams.len() > 1;
-    let mut min_speed = has_choice.then_some(MinSpeed::PREFERRED);
+    let has_several_upstreams = follower.upstreams.len() > 1;
+    let mut min_speed = has_several_upstreams.then_some(MinSpeed::PREFERRED);
     loop {
-        let mut misses = Vec::new();
-        for max_bytes in [SMALL_BYTES, MAX_DOCUMENT_BYTES] {
-            misses.clear();
+        let mut failures = Vec::new();
+
+        // The first pass accepts only small documents. Only the last pass's failures are reported.
+        for max_bytes in [SMALL_DOCUMENT_BYTES, MAX_DOCUMENT_BYTES] {
+            failures.clear();
             for upstream in follower.upstreams.iter().map(|upstream| &upstream.endpoint) {
-                let whole = document(upstream, download, data.path(), max_bytes, min_speed).await;
-                let miss = match whole.and_then(provable) {
+                let downloaded =
+                    download_document(upstream, download, data.path(), max_bytes, min_speed).await;
+                let failure = match downloaded.and_then(check_provable) {
                     Ok(head) => {
                         block_in_place(|| data.take_genesis(download, &head))?;
                         remove_if_there(download)?;
                         return Ok(head);
                     }
-                    Err(Miss::Absent) if config.sync != SyncMode::Full => {
-                        match summary(upstream, min_speed)
+                    Err(GenesisFetchError::Absent) if config.sync != SyncMode::Full => {
+                        // A node that may use state sync can start without the genesis accounts.
+                        match fetch_summary(upstream, min_speed)
                             .await
-                            .and_then(|summary| expected(summary.hash()).map(|()| summary))
+                            .and_then(|summary| check_hash(summary.hash()).map(|()| summary))
                         {
                             Ok(summary) => {
                                 return Ok(block_in_place(|| data.set_summary(&summary))?);
                             }
-                            Err(miss) => miss,
+                            Err(failure) => failure,
                         }
                     }
-                    Err(miss) => miss,
+                    Err(failure) => failure,
                 };
                 remove_if_there(download)?;
 
-                // The cause may be this node's own line, over which no upstream would be faster.
-                if matches!(miss, Miss::TooSlow(_)) {
+                // Lower the minimum speed, because the cause may be this node's own connection,
+                // over which no upstream would be faster.
+                if matches!(failure, GenesisFetchError::TooSlow(_)) {
                     min_speed = min_speed.map(MinSpeed::lowered);
                 }
-                misses.push(format!("{upstream} {miss}"));
+                failures.push(format!("{upstream} {failure}"));
             }
         }
-        let why = Unready::AwaitingGenesis(NoGenesis::Upstreams { upstreams: misses });
+
+        let why = Unready::AwaitingGenesis(NoGenesis::Upstreams {
+            upstreams: failures,
+        });
         warnings.log(|| tracing::warn!("{why}"));
         readiness.send_replace(Readiness::Starting(why));
         sleep(RETRY_INTERVAL).await;
@@ -133,7 +150,7 @@ async fn ask<T: BorshDeserialize>(
     upstream: &Endpoint,
     request: SyncRequest,
     min_speed: Option<MinSpeed>,
-) -> Result<T, Miss> {
+) -> Result<T, GenesisFetchError> {
     let answer = upstream.sync(&request, SYNC_TIMEOUT);
     match min_speed {
         Some(speed) => Ok(speed.enforce(&upstream.received_bytes, answer).await??),
@@ -142,49 +159,61 @@ async fn ask<T: BorshDeserialize>(
 }
 
 /// Downloads the whole document to `path`, unless it is longer than `max_bytes`.
-async fn document(
+async fn download_document(
     upstream: &Endpoint,
     path: &Path,
     scratch: &Path,
     max_bytes: u64,
     min_speed: Option<MinSpeed>,
-) -> Result<GenesisHead, Miss> {
-    let (mut file, mut offset) = (File::create(path)?, 0);
+) -> Result<GenesisHead, GenesisFetchError> {
+    let mut file = File::create(path)?;
+    let mut offset = 0;
     loop {
         let part: Option<GenesisPart> =
             ask(upstream, SyncRequest::Genesis(offset), min_speed).await?;
         let GenesisPart { length, bytes } = part
             .filter(|part| part.length <= max_bytes)
-            .ok_or(Miss::Absent)?;
+            .ok_or(GenesisFetchError::Absent)?;
+
         block_in_place(|| file.write_all(&bytes))?;
         offset += bytes.len() as u64;
         if offset >= length {
             break;
         }
         if bytes.len() < MIN_PART_BYTES {
-            return Err(Trouble::Malformed.into());
+            return Err(UpstreamFailure::Malformed.into());
         }
     }
-    let (path, scratch) = (path.to_owned(), scratch.to_owned());
+
+    let path = path.to_owned();
+    let scratch = scratch.to_owned();
     let read = spawn_blocking(move || read_genesis(&path, &scratch)).await;
-    read.map_err(io::Error::other)?.map_err(|_| Miss::Invalid)
+    read.map_err(io::Error::other)?
+        .map_err(|_| GenesisFetchError::Invalid)
 }
 
-/// Returns the genesis without its accounts. The hash does not cover its state root; the first block does, which validators signed.
-async fn summary(upstream: &Endpoint, min_speed: Option<MinSpeed>) -> Result<GenesisSummary, Miss> {
+/// Returns the genesis without its accounts. The genesis hash does not cover the summary's state
+/// root, so the root is checked against the first block, which validators signed.
+async fn fetch_summary(
+    upstream: &Endpoint,
+    min_speed: Option<MinSpeed>,
+) -> Result<GenesisSummary, GenesisFetchError> {
     let text: Option<Vec<u8>> = ask(upstream, SyncRequest::GenesisSummary, min_speed).await?;
     let summary: GenesisSummary =
-        axolotl_common::json::from_slice(&text.ok_or(Miss::Absent)?).map_err(|_| Miss::Invalid)?;
-    let document = summary.check().map_err(|_| Miss::Invalid)?;
-    let spec =
-        ChainSpec::with_state_root(document, summary.state_root()).map_err(|_| Miss::Invalid)?;
+        axolotl_common::json::from_slice(&text.ok_or(GenesisFetchError::Absent)?)
+            .map_err(|_| GenesisFetchError::Invalid)?;
+    let document = summary.check().map_err(|_| GenesisFetchError::Invalid)?;
+    let spec = ChainSpec::with_state_root(document, summary.state_root())
+        .map_err(|_| GenesisFetchError::Invalid)?;
+
     let height = spec.origin().first_block();
     let mut blocks: Vec<ServedBlock> =
         ask(upstream, SyncRequest::Blocks(height, 1), min_speed).await?;
     let first = blocks.pop().filter(|block| block.proof.height() == height);
-    let first = RawBlock::from(first.ok_or(Miss::Invalid)?);
+    let first = RawBlock::from(first.ok_or(GenesisFetchError::Invalid)?);
     EpochWalkDryRun::new(spec)
         .follow(&first)
-        .map_err(|_| Miss::Invalid)?;
+        .map_err(|_| GenesisFetchError::Invalid)?;
+
     Ok(summary)
 }

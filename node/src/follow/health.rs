@@ -1,4 +1,5 @@
-//! Whether a follower is ready. An upstream's claims can only count against that: what counts for it is a recent, verified block.
+//! Whether a follower is ready. An upstream's claims can only make the follower unready. To be
+//! ready, the follower needs a recent, verified block.
 
 use std::time::{Duration, SystemTime};
 
@@ -27,7 +28,7 @@ pub(crate) fn readiness(
     match obstacle(follower, chain, step, halt) {
         None => Readiness::Ready,
         // Pruning only explains why the follower is behind. If it made the follower unready, any
-        // upstream could do so by a claim.
+        // upstream could cause that by claiming to have pruned blocks.
         Some(Unready::FetchingBlocks { height, .. } | Unready::Stale { height, .. })
             if is_blocked_by_pruning =>
         {
@@ -37,6 +38,7 @@ pub(crate) fn readiness(
     }
 }
 
+/// Returns why the follower is not ready, if there is a reason.
 fn obstacle(
     follower: &Follower,
     chain: &Chain,
@@ -45,63 +47,73 @@ fn obstacle(
 ) -> Option<Unready> {
     let height = chain.head().height();
     if let Some(signed) = follower.abandonment.record() {
-        let (epoch, base) = (signed.record.number, signed.record.base_height);
         return Some(Unready::AbandonedTimeline {
-            epoch,
-            base,
+            epoch: signed.record.number,
+            base: signed.record.base_height,
             height,
         });
     }
+
     let roster = follower.roster.lock();
     let Some(announced) = roster.usable().find_map(|index| roster.head_of(index).ok()) else {
-        let troubles = follower.upstreams.iter().enumerate();
-        let troubles = troubles.filter_map(|(index, upstream)| {
-            Some(format!(
-                "{} {}",
-                upstream.endpoint,
-                roster.head_of(index).err()?
-            ))
-        });
+        let failures = follower
+            .upstreams
+            .iter()
+            .enumerate()
+            .filter_map(|(index, upstream)| {
+                let failure = roster.head_of(index).err()?;
+                Some(format!("{} {failure}", upstream.endpoint))
+            });
         return Some(Unready::NoUpstream {
-            upstreams: troubles.collect(),
+            upstreams: failures.collect(),
         });
     };
     drop(roster);
-    let trusted = follower.trusted.map_or(Height(0), |trusted| trusted.height);
-    // Fewer blocks come with the next announcement, except for the first ones.
-    let lag = if height == chain.origin().height() {
+
+    // A lag of up to `MAX_NEW_BLOCKS` is tolerated, because so many blocks arrive with the next
+    // announcement. That does not hold for a node that has no blocks yet.
+    let tolerated_lag = if height == chain.origin().height() {
         0
     } else {
         MAX_NEW_BLOCKS
     };
-    if chain.lacks_state() || height < trusted || announced.0.saturating_sub(height.0) > lag {
+    let trusted_height = follower
+        .trusted_block
+        .map_or(Height(0), |block| block.height);
+    let is_behind = height < trusted_height || announced.0.saturating_sub(height.0) > tolerated_lag;
+    if chain.lacks_state() || is_behind {
         return Some(match step {
             Some(step @ CatchUpProgress::State { .. }) => Unready::CopyingState { step },
             _ => Unready::FetchingBlocks {
                 height,
-                target: announced.max(trusted),
+                target: announced.max(trusted_height),
             },
         });
     }
+
     let seconds = staleness(chain, halt)?.as_secs();
     Some(Unready::Stale { height, seconds })
 }
 
-/// Returns the age of the head if even an idle chain would have a newer one. Its timestamp counts too, or an upstream could
-/// feed old blocks one by one.
+/// Returns the age of the head if even an idle chain would have a newer one. The head's timestamp
+/// counts as well as the time since its arrival. Otherwise an upstream could keep the follower
+/// ready by feeding it old blocks one by one.
 fn staleness(chain: &Chain, halt: Option<&ChainHalt>) -> Option<Duration> {
     let head = chain.head();
-    let idle_ms = chain.params_above(&head).empty_block_interval_ms;
-    let limit = chain
+    let empty_block_interval_ms = chain.params_above(&head).empty_block_interval_ms;
+    let halt_threshold = chain
         .spec()
         .genesis
         .axolotl()
         .timing
-        .halt_threshold(idle_ms);
+        .halt_threshold(empty_block_interval_ms);
+
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let age = now.saturating_sub(Duration::from_secs(head.header.timestamp));
-    let waited = halt.filter(|halt| halt.last_block_height == head.height());
-    (age >= limit + CLOCK_TOLERANCE)
-        .then_some(age)
-        .or(waited.map(|halt| Duration::from_secs(halt.seconds_without_block)))
+    if age >= halt_threshold + CLOCK_TOLERANCE {
+        return Some(age);
+    }
+
+    halt.filter(|halt| halt.last_block_height == head.height())
+        .map(|halt| Duration::from_secs(halt.seconds_without_block))
 }

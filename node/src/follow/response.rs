@@ -1,4 +1,4 @@
-//! Reads the JSON-RPC responses of an upstream, which may be hostile. Pure.
+//! Reads the JSON-RPC responses of an upstream, which may be hostile. Performs no I/O.
 
 use axolotl_network::speed::max_transferred_bytes;
 use axolotl_rpc::{Relayed, RpcError, followers::protocol};
@@ -6,12 +6,12 @@ use axolotl_service::url_secrets::Secrets;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::endpoint::Trouble;
+use super::endpoint::UpstreamFailure;
 
-/// Longest code of a reason that is passed on.
+/// The length of the longest reason code that is passed on from an upstream's error.
 const MAX_REASON_BYTES: usize = 64;
 
-/// A JSON-RPC error, in a form that can be shown.
+/// A JSON-RPC error, with secrets removed from its message so that it can be shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UpstreamRpcError {
     pub(super) code: i64,
@@ -47,9 +47,10 @@ impl<'a> Response<'a> {
             return Ok(self.result.unwrap_or(RawValue::NULL));
         };
 
-        let data = error.data.map(RawValue::get);
-        let data = data.and_then(|data| serde_json::from_str::<ErrorData>(data).ok());
-        let reason = data.map(|data| data.reason);
+        let reason = error
+            .data
+            .and_then(|data| serde_json::from_str::<ErrorData>(data.get()).ok())
+            .map(|data| data.reason);
         Err(UpstreamRpcError {
             code: error.code,
             message: secrets.quote(error.message.as_bytes()),
@@ -58,40 +59,46 @@ impl<'a> Response<'a> {
     }
 }
 
-/// Returns the error in the body of a failed request, if that has one.
+/// Returns the JSON-RPC error in the response to a failed request, if there is one.
 pub(crate) fn refusal(body: &[u8], secrets: &Secrets) -> Option<UpstreamRpcError> {
     let response: Response<'_> = serde_json::from_slice(body).ok()?;
     response.outcome(secrets).err()
 }
 
-/// Returns the borsh form of the answer to a sync request.
-pub(crate) fn sync_answer(body: &[u8], secrets: &Secrets) -> Result<Vec<u8>, Trouble> {
-    let response: Response<'_> = serde_json::from_slice(body).map_err(|_| Trouble::Malformed)?;
-    let result = response.outcome(secrets).map_err(Trouble::Refused)?;
+/// Returns the Borsh-encoded answer to a sync request.
+pub(crate) fn sync_answer(body: &[u8], secrets: &Secrets) -> Result<Vec<u8>, UpstreamFailure> {
+    let response: Response<'_> =
+        serde_json::from_slice(body).map_err(|_| UpstreamFailure::Malformed)?;
+    let result = response
+        .outcome(secrets)
+        .map_err(UpstreamFailure::Refused)?;
 
-    let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;
+    let text: String =
+        serde_json::from_str(result.get()).map_err(|_| UpstreamFailure::Malformed)?;
     if body.len() > max_transferred_bytes(text.len()) {
-        return Err(Trouble::TooLarge);
+        return Err(UpstreamFailure::TooLarge);
     }
-    protocol::bytes_of(&text).ok_or(Trouble::Malformed)
+    protocol::bytes_of(&text).ok_or(UpstreamFailure::Malformed)
 }
 
-/// Returns the answer to each of `call_count` calls, whose IDs count from 0. One call is no batch.
+/// Returns the answer to each of `call_count` calls, whose IDs count from 0. A single call is
+/// not sent as a batch, so its response is not an array.
 pub(crate) fn relayed(
     body: &[u8],
     call_count: usize,
     secrets: &Secrets,
-) -> Result<Vec<Relayed>, Trouble> {
+) -> Result<Vec<Relayed>, UpstreamFailure> {
     let responses = match call_count {
         1 => serde_json::from_slice(body).map(|response| vec![response]),
         _ => serde_json::from_slice::<Vec<Response<'_>>>(body),
     };
-    let mut responses = responses.map_err(|_| Trouble::Malformed)?;
+    let mut responses = responses.map_err(|_| UpstreamFailure::Malformed)?;
 
+    // The responses of a batch may come in any order, but each call must have exactly one.
     responses.sort_by_key(|response| response.id);
     let ids = responses.iter().map(|response| response.id);
     if !ids.eq((0..call_count).map(Some)) {
-        return Err(Trouble::Malformed);
+        return Err(UpstreamFailure::Malformed);
     }
 
     let relay = |response: Response<'_>| match response.outcome(secrets) {

@@ -1,4 +1,6 @@
-//! Which upstream is the primary, and which ones are shunned. Pure: `now` is the time since the start.
+//! Decides which upstream is the primary, and which ones are banned for wrong answers.
+//!
+//! This module reads no clock and performs no I/O: `now` is the time since the follower started.
 
 #[cfg(test)]
 mod tests;
@@ -8,47 +10,52 @@ use std::time::Duration;
 use axolotl_common::Height;
 use axolotl_rpc::followers::protocol::MAX_NEW_BLOCKS;
 
-use super::endpoint::Trouble;
+use super::endpoint::UpstreamFailure;
 
-/// An upstream has stalled when it does not announce a block for so long after another one has brought it.
+/// An upstream has stalled if it has not announced a block this long after another upstream
+/// delivered that block.
 const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// A head is doubted when it has been far ahead for so long, while this node is level with another upstream.
+/// An upstream's announced head is doubted once it has been far ahead for this long, while this
+/// node is caught up with another upstream.
 const DOUBT_TIMEOUT: Duration = Duration::from_secs(5);
-/// An upstream that is listed earlier becomes the primary again after so long without trouble.
-const RETURN_AFTER: Duration = Duration::from_secs(30);
-/// First time for which a wrong answer gets an upstream shunned. It doubles with each one. An honest gateway can lose a node
-/// between two requests, and may be the only upstream.
-const SHUNNED_MIN: Duration = Duration::from_secs(1);
-const SHUNNED_MAX: Duration = Duration::from_secs(60);
-/// Wrong answers are forgotten after so long without one.
+/// An upstream that is listed before the primary takes over after being healthy for this long.
+const FAILBACK_DELAY: Duration = Duration::from_secs(30);
+/// The ban for a first wrong answer. It doubles with each further one. The first ban is short
+/// because an honest gateway can lose a node between two requests, and may be the only upstream.
+const MIN_BAN: Duration = Duration::from_secs(1);
+const MAX_BAN: Duration = Duration::from_secs(60);
+/// An upstream's wrong answers are forgotten this long after its last ban ended.
 const STRIKE_TTL: Duration = Duration::from_secs(600);
 
+/// What the roster knows about one upstream.
 #[derive(Clone, Debug)]
-struct Entry {
-    /// The head that it last announced.
-    head: Result<Height, Trouble>,
-    /// When its last trouble or stall was seen.
-    troubled_at: Duration,
-    /// A verified block that it has not announced, and since when.
-    lacks: Option<(Height, Duration)>,
-    /// Since when its head is far ahead of an upstream with which this node is level.
-    ahead_since: Option<Duration>,
+struct UpstreamHealth {
+    /// The head that the upstream last announced, or why it is unusable.
+    head: Result<Height, UpstreamFailure>,
+    /// When the upstream was last seen failing, stalled or doubted.
+    last_unhealthy_at: Duration,
+    /// The height of a verified block that the upstream has not announced, and since when.
+    missing_block_since: Option<(Height, Duration)>,
+    /// Since when the announced head is far ahead, while this node is caught up with another
+    /// upstream.
+    far_ahead_since: Option<Duration>,
+    /// The number of bans for wrong answers. See [`STRIKE_TTL`].
     strikes: u32,
-    shunned_until: Duration,
+    banned_until: Duration,
 }
 
-impl Entry {
+impl UpstreamHealth {
     fn has_stalled(&self, now: Duration) -> bool {
-        self.lacks
+        self.missing_block_since
             .is_some_and(|(_, since)| now - since >= STALL_TIMEOUT)
     }
 
     fn is_doubted(&self, now: Duration) -> bool {
-        self.ahead_since
+        self.far_ahead_since
             .is_some_and(|since| now - since >= DOUBT_TIMEOUT)
     }
 
-    /// Returns its head, unless it fails or stalls.
+    /// Returns the announced head, unless the upstream is failing or has stalled.
     fn current_head(&self, now: Duration) -> Option<Height> {
         self.head
             .as_ref()
@@ -57,27 +64,27 @@ impl Entry {
             .filter(|_| !self.has_stalled(now))
     }
 
-    fn is_good(&self, now: Duration) -> bool {
+    fn is_healthy(&self, now: Duration) -> bool {
         self.current_head(now).is_some() && !self.is_doubted(now)
     }
 }
 
-/// The upstreams, by their place in the settings.
+/// The upstreams, indexed by their position in the settings.
 #[derive(Debug)]
 pub(super) struct Roster {
-    entries: Vec<Entry>,
+    entries: Vec<UpstreamHealth>,
     primary: usize,
 }
 
 impl Roster {
     pub(super) fn new(count: usize) -> Self {
-        let entry = Entry {
-            head: Err(Trouble::Unheard),
-            troubled_at: Duration::ZERO,
-            lacks: None,
-            ahead_since: None,
+        let entry = UpstreamHealth {
+            head: Err(UpstreamFailure::NotYetAnswered),
+            last_unhealthy_at: Duration::ZERO,
+            missing_block_since: None,
+            far_ahead_since: None,
             strikes: 0,
-            shunned_until: Duration::ZERO,
+            banned_until: Duration::ZERO,
         };
         Self {
             entries: vec![entry; count],
@@ -89,86 +96,121 @@ impl Roster {
         self.primary
     }
 
-    pub(super) fn head_of(&self, index: usize) -> Result<Height, &Trouble> {
+    /// Returns the head that an upstream last announced, or why the upstream is unusable.
+    pub(super) fn head_of(&self, index: usize) -> Result<Height, &UpstreamFailure> {
         self.entries[index].head.as_ref().copied()
     }
 
     /// Returns the upstreams that answer properly, the primary first.
     pub(super) fn usable(&self) -> impl Iterator<Item = usize> {
         let others = (0..self.entries.len()).filter(|index| *index != self.primary);
-        let all = std::iter::once(self.primary).chain(others);
-        all.filter(|index| self.entries[*index].head.is_ok())
+        std::iter::once(self.primary)
+            .chain(others)
+            .filter(|index| self.entries[*index].head.is_ok())
     }
 
-    /// Returns how long an upstream must not be asked.
-    pub(super) fn shunned_for(&self, index: usize, now: Duration) -> Duration {
-        self.entries[index].shunned_until.saturating_sub(now)
+    /// Returns the remaining time of an upstream's ban, during which it must not be asked.
+    pub(super) fn remaining_ban(&self, index: usize, now: Duration) -> Duration {
+        self.entries[index].banned_until.saturating_sub(now)
     }
 
-    /// Notes the outcome of a request for the head. An answer that was under way does not end a ban.
-    pub(super) fn note(&mut self, index: usize, head: Result<Height, Trouble>, now: Duration) {
+    /// Records the outcome of a request for the head. A response that was already in flight does
+    /// not end a ban.
+    pub(super) fn record_head(
+        &mut self,
+        index: usize,
+        head: Result<Height, UpstreamFailure>,
+        now: Duration,
+    ) {
         let entry = &mut self.entries[index];
-        if now < entry.shunned_until {
+        if now < entry.banned_until {
             return;
         }
+
+        // The upstream stops lagging once it announces the block that it was missing.
         entry
-            .lacks
-            .take_if(|(lacked, _)| head.as_ref().is_ok_and(|head| head >= lacked));
+            .missing_block_since
+            .take_if(|(missing, _)| head.as_ref().is_ok_and(|head| head >= missing));
         entry.head = head;
     }
 
-    /// Shuns an upstream for a wrong answer. Further ones that were under way count with it.
-    pub(super) fn strike(&mut self, index: usize, trouble: Trouble, now: Duration) {
+    /// Bans an upstream for a wrong answer. Further wrong answers that were already in flight do
+    /// not count again.
+    pub(super) fn strike(&mut self, index: usize, failure: UpstreamFailure, now: Duration) {
         let entry = &mut self.entries[index];
-        if now < entry.shunned_until {
+        if now < entry.banned_until {
             return;
         }
-        if now >= entry.shunned_until + STRIKE_TTL {
+
+        if now >= entry.banned_until + STRIKE_TTL {
             entry.strikes = 0;
         }
-        entry.shunned_until = now + SHUNNED_MAX.min(SHUNNED_MIN * (1 << entry.strikes.min(16)));
+
+        let ban = MAX_BAN.min(MIN_BAN * (1 << entry.strikes.min(16)));
+        entry.banned_until = now + ban;
         entry.strikes += 1;
-        entry.head = Err(trouble);
+        entry.head = Err(failure);
     }
 
-    /// Chooses the primary, given this node's head. Returns it if it has changed.
-    pub(super) fn review(&mut self, own: Height, now: Duration) -> Option<usize> {
+    /// Chooses the primary, given this node's head. Returns the new primary if it has changed.
+    pub(super) fn review(&mut self, own_head: Height, now: Duration) -> Option<usize> {
+        self.update_health(own_head, now);
+        self.primary = self.next_primary(now)?;
+        Some(self.primary)
+    }
+
+    /// Records which upstreams lag behind this node's head, and which claim to be far ahead of it.
+    fn update_health(&mut self, own_head: Height, now: Duration) {
         for entry in &mut self.entries {
-            if !entry.head.as_ref().is_ok_and(|head| *head >= own) {
-                entry.lacks.get_or_insert((own, now));
+            let has_announced_own_head = entry.head.as_ref().is_ok_and(|head| *head >= own_head);
+            if !has_announced_own_head {
+                entry.missing_block_since.get_or_insert((own_head, now));
             }
         }
-        // An upstream could otherwise keep this node unready by a claim alone. A doubt costs an honest one nothing, as sync still uses it.
-        let is_far = |head: Height| head.0.saturating_sub(own.0) > MAX_NEW_BLOCKS;
-        let mut heads = self
+
+        // Doubt a head that is far ahead while this node is caught up with another upstream.
+        // Otherwise an upstream could keep this node unready just by claiming a great height. An
+        // honest upstream loses nothing, because sync still uses it.
+        let is_far_ahead = |head: Height| head.0.saturating_sub(own_head.0) > MAX_NEW_BLOCKS;
+        let is_caught_up_with_any = self
             .entries
             .iter()
-            .filter_map(|entry| entry.current_head(now));
-        let is_level = heads.any(|head| !is_far(head));
+            .filter_map(|entry| entry.current_head(now))
+            .any(|head| !is_far_ahead(head));
+
         for entry in &mut self.entries {
-            let is_ahead = is_level && entry.current_head(now).is_some_and(is_far);
-            entry.ahead_since = is_ahead.then(|| entry.ahead_since.unwrap_or(now));
-            if !entry.is_good(now) {
-                entry.troubled_at = now;
+            let is_ahead =
+                is_caught_up_with_any && entry.current_head(now).is_some_and(is_far_ahead);
+            entry.far_ahead_since = is_ahead.then(|| entry.far_ahead_since.unwrap_or(now));
+            if !entry.is_healthy(now) {
+                entry.last_unhealthy_at = now;
             }
         }
-        let is_good = |entry: &Entry| entry.is_good(now);
-        let current = &self.entries[self.primary];
-        let is_starting = current.head == Err(Trouble::Unheard) && now < STALL_TIMEOUT;
+    }
+
+    /// Returns the upstream that should replace the primary, if any.
+    fn next_primary(&self, now: Duration) -> Option<usize> {
+        let primary = &self.entries[self.primary];
+        let awaits_first_answer =
+            primary.head == Err(UpstreamFailure::NotYetAnswered) && now < STALL_TIMEOUT;
         let candidates = self
             .entries
             .iter()
             .enumerate()
-            .filter(|(_, entry)| is_good(entry));
-        let chosen = if is_good(current) || is_starting {
-            let is_trusted =
-                |entry: &Entry| entry.strikes == 0 || now >= entry.shunned_until + STRIKE_TTL;
-            let mut earlier = candidates.take_while(|(index, _)| *index < self.primary);
-            earlier.find(|(_, entry)| is_trusted(entry) && now - entry.troubled_at >= RETURN_AFTER)
+            .filter(|(_, entry)| entry.is_healthy(now));
+
+        let chosen = if primary.is_healthy(now) || awaits_first_answer {
+            // Fail back to an upstream that is listed earlier, once it has proven reliable.
+            let is_reliable = |entry: &UpstreamHealth| {
+                let has_clean_record = entry.strikes == 0 || now >= entry.banned_until + STRIKE_TTL;
+                has_clean_record && now - entry.last_unhealthy_at >= FAILBACK_DELAY
+            };
+            candidates
+                .take_while(|(index, _)| *index < self.primary)
+                .find(|(_, entry)| is_reliable(entry))
         } else {
             candidates.min_by_key(|(_, entry)| entry.strikes)
         };
-        self.primary = chosen?.0;
-        Some(self.primary)
+        chosen.map(|(index, _)| index)
     }
 }

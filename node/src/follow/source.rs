@@ -1,4 +1,4 @@
-//! An upstream as a source of sync, backfill and repair, which verify all that it gives.
+//! An upstream as a data source for sync, backfill and repair, which verify all that they receive.
 
 use std::{
     fmt,
@@ -24,18 +24,21 @@ use tokio::sync::Semaphore;
 
 use super::{
     Follower,
-    endpoint::{Endpoint, Trouble},
+    endpoint::{Endpoint, UpstreamFailure},
 };
 
-/// Requests to one upstream at a time, which bounds the memory of its answers: the four parts that
-/// state sync fetches at once, and the request that keeps their state served.
-const MAX_OPEN: usize = 5;
+/// The limit on concurrent requests to one upstream, which bounds the memory for its responses. It
+/// allows the four parts that state sync fetches at once, plus the request that keeps the upstream
+/// serving that state.
+const MAX_CONCURRENT_REQUESTS: usize = 5;
 
 pub(super) struct UpstreamSource {
     follower: Arc<Follower>,
+    /// The upstream's position in the settings.
     index: usize,
-    open: Semaphore,
-    /// Whether the upstream has refused a block that it still announces, and was not charged yet.
+    request_permits: Semaphore,
+    /// Whether the upstream has refused a block that it still announces, and has not been banned
+    /// for that yet.
     has_withheld: AtomicBool,
     /// Whether the upstream has delivered a block below the oldest that it announces, and has
     /// refused none since.
@@ -55,7 +58,7 @@ impl UpstreamSource {
         Self {
             follower,
             index,
-            open: Semaphore::new(MAX_OPEN),
+            request_permits: Semaphore::new(MAX_CONCURRENT_REQUESTS),
             has_withheld: AtomicBool::new(false),
             serves_older_blocks: AtomicBool::new(false),
         }
@@ -65,13 +68,15 @@ impl UpstreamSource {
         &self.follower.upstreams[self.index].endpoint
     }
 
-    /// Shuns the upstream, and has its task withdraw it from sync.
-    pub(super) fn strike(&self, trouble: Trouble) {
+    /// Bans the upstream, and wakes its polling task, which withdraws the upstream from sync.
+    pub(super) fn strike(&self, failure: UpstreamFailure) {
         self.follower
             .roster
             .lock()
-            .strike(self.index, trouble, self.follower.now());
-        self.follower.upstreams[self.index].changed.notify_one();
+            .strike(self.index, failure, self.follower.now());
+        self.follower.upstreams[self.index]
+            .standing_changed
+            .notify_one();
     }
 
     /// Returns whether the upstream delivers a block below the oldest that it announces. A gateway
@@ -98,8 +103,8 @@ impl UpstreamSource {
             wants_blocks: false,
         };
         let answer = self.ask(request).await?.unwrap_or_default();
-        let announced =
-            Announcement::try_from_slice(&answer).map_err(|_| self.failure(Trouble::Malformed))?;
+        let announced = Announcement::try_from_slice(&answer)
+            .map_err(|_| self.handle_failure(UpstreamFailure::Malformed))?;
 
         if (announced.oldest..=announced.height).contains(&refused) {
             self.has_withheld.store(true, Ordering::Relaxed);
@@ -107,58 +112,69 @@ impl UpstreamSource {
         Ok(())
     }
 
-    fn failure(&self, trouble: Trouble) -> SourceError {
-        let is_busy = match &trouble {
-            Trouble::Refused(refusal) => refusal.code == ErrorKind::Limit as i64,
-            Trouble::Status { status, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
+    /// Converts a failure into an error for sync. Bans the upstream if its response was oversized
+    /// or malformed.
+    fn handle_failure(&self, failure: UpstreamFailure) -> SourceError {
+        let is_busy = match &failure {
+            UpstreamFailure::Refused(refusal) => refusal.code == ErrorKind::Limit as i64,
+            UpstreamFailure::Status { status, .. } => *status == StatusCode::TOO_MANY_REQUESTS,
             _ => false,
         };
-        if matches!(trouble, Trouble::TooLarge | Trouble::Malformed) {
-            self.strike(trouble.clone());
+
+        if matches!(
+            failure,
+            UpstreamFailure::TooLarge | UpstreamFailure::Malformed
+        ) {
+            self.strike(failure.clone());
         }
-        match is_busy {
-            true => RequestError::Busy.into(),
-            false => SourceError::Other(Arc::new(trouble)),
+
+        if is_busy {
+            RequestError::Busy.into()
+        } else {
+            SourceError::Other(Arc::new(failure))
         }
     }
 
-    /// Returns the borsh form of an answer; `None` if the upstream lacks the block.
+    /// Returns the Borsh-encoded answer to a request, or `None` if the upstream lacks the block.
     async fn ask(&self, request: SyncRequest) -> Result<Option<Vec<u8>>, SourceError> {
-        let _place = self.open.acquire().await;
+        let _permit = self.request_permits.acquire().await;
         match self.endpoint().sync_bytes(&request, SYNC_TIMEOUT).await {
-            Err(Trouble::Refused(refusal)) if refusal.reason.as_deref() == Some(BLOCK_NOT_HELD) => {
+            Err(UpstreamFailure::Refused(refusal))
+                if refusal.reason.as_deref() == Some(BLOCK_NOT_HELD) =>
+            {
                 Ok(None)
             }
-            answer => answer.map(Some).map_err(|trouble| self.failure(trouble)),
+            answer => answer
+                .map(Some)
+                .map_err(|failure| self.handle_failure(failure)),
         }
     }
 
-    /// Asks for a list. Its length is checked first, since short items take more memory than bytes.
+    /// Requests a list of at most `max_items` items.
     async fn list<T: BorshDeserialize>(
         &self,
         request: SyncRequest,
-        most: u32,
+        max_items: u32,
     ) -> Result<Vec<T>, SourceError> {
         let Some(bytes) = self.ask(request).await? else {
             return Ok(Vec::new());
         };
-        if bytes
+
+        // Check Borsh's length prefix before decoding, because short items take more space in
+        // memory than on the wire.
+        let has_too_many_items = bytes
             .first_chunk()
-            .is_some_and(|length| u32::from_le_bytes(*length) > most)
-        {
-            return Err(self.failure(Trouble::TooLarge));
+            .is_some_and(|length| u32::from_le_bytes(*length) > max_items);
+        if has_too_many_items {
+            return Err(self.handle_failure(UpstreamFailure::TooLarge));
         }
-        borsh::from_slice(&bytes).map_err(|_| self.failure(Trouble::Malformed))
+        borsh::from_slice(&bytes).map_err(|_| self.handle_failure(UpstreamFailure::Malformed))
     }
 
-    fn block_list(&self, request: SyncRequest, most: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
+    fn block_list(&self, request: SyncRequest, max_items: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         Box::pin(async move {
-            Ok(self
-                .list(request, most)
-                .await?
-                .into_iter()
-                .map(sync_block)
-                .collect())
+            let blocks: Vec<ServedBlock> = self.list(request, max_items).await?;
+            Ok(blocks.into_iter().map(sync_block).collect())
         })
     }
 }
@@ -207,7 +223,8 @@ impl ChainDataSource for UpstreamSource {
                 .ask(SyncRequest::State(request))
                 .await?
                 .map(Bytes::from);
-            // The first byte is the tag of an `Option`.
+
+            // The answer is a Borsh-encoded `Option`, whose first byte is 1 for `Some`.
             Ok(answer
                 .filter(|bytes| bytes.first() == Some(&1))
                 .map(|bytes| bytes.slice(1..)))
@@ -219,11 +236,12 @@ impl ChainDataSource for UpstreamSource {
     }
 
     fn charge(&self, fault: Fault) {
-        // Sync charges every empty answer, even for a block that the upstream has pruned.
+        // Sync charges every empty answer, even for a block that the upstream has pruned, so
+        // an empty answer leads to a ban only if `examine_refusal` found the block withheld.
         if fault != Fault::Unanswered {
-            self.strike(Trouble::Invalid);
+            self.strike(UpstreamFailure::Invalid);
         } else if self.has_withheld.swap(false, Ordering::Relaxed) {
-            self.strike(Trouble::Withheld);
+            self.strike(UpstreamFailure::Withheld);
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Whether the chain has left this node's blocks, by a restart or a forced recovery below its head.
+//! Detects that the chain has continued without this node's newest blocks, because of a restart or
+//! a forced recovery below the node's head.
 //!
-//! The record is judged as a peer would judge it. A follower then only reports: its blocks may be the last copy of what was lost.
+//! The epoch record is validated as a peer would validate it. A follower then only reports the
+//! conflict, because its blocks may be the last copy of what the chain lost.
 
 use std::{
     convert::Infallible,
@@ -19,27 +21,30 @@ use axolotl_common::{
 };
 use axolotl_storage::DataDir;
 
-/// Name of the small record in the data directory.
-const RECORD: &str = "abandoned";
+/// The name under which a proven epoch record is stored in the data directory.
+const ABANDONMENT_RECORD: &str = "abandoned";
 
 /// The record that ended this node's timeline, once it is known.
 #[derive(Default)]
 pub(crate) struct Abandonment {
-    /// Owners, offline keys or witnesses stand behind it. It is stored, and ends following.
+    /// A record that owners, offline keys or witnesses back. It is stored on disk, and the node
+    /// stops following.
     proven: OnceLock<Arc<SignedRecord>>,
-    /// The authority alone signed it, whose key may be stolen. Other upstreams are still followed, and a restart forgets it.
+    /// A record that only the authority signed, whose key may be stolen. The node still follows
+    /// other upstreams, and forgets the record when it restarts.
     alleged: OnceLock<Arc<SignedRecord>>,
 }
 
 impl Abandonment {
+    /// Loads the proven record from the data directory, if one is stored.
     pub(super) fn open(data: &DataDir) -> anyhow::Result<Self> {
-        let known = Self::default();
-        if let Some(bytes) = data.record(RECORD)? {
+        let abandonment = Self::default();
+        if let Some(bytes) = data.record(ABANDONMENT_RECORD)? {
             let signed = borsh::from_slice(&bytes)
                 .context("cannot read the record that ended this node's timeline")?;
-            known.proven.get_or_init(|| Arc::new(signed));
+            abandonment.proven.get_or_init(|| Arc::new(signed));
         }
-        Ok(known)
+        Ok(abandonment)
     }
 
     pub(crate) fn record(&self) -> Option<&Arc<SignedRecord>> {
@@ -50,7 +55,8 @@ impl Abandonment {
         self.proven.get().is_some()
     }
 
-    /// Returns whether one of an upstream's records contradicts the chain. Those that prove nothing are ignored.
+    /// Returns whether one of an upstream's records contradicts the chain. Remembers the first
+    /// record that does, and ignores records that prove nothing.
     pub(super) fn examine(
         &self,
         chain: &Chain,
@@ -58,12 +64,12 @@ impl Abandonment {
         records: Vec<SignedRecord>,
     ) -> anyhow::Result<bool> {
         for signed in records {
-            let kept = match chain
+            let validation_error = chain
                 .recovery()
-                .with_view(|view| validate_record(view, &signed, None, &WithoutBlocks).err())
-            {
+                .with_view(|view| validate_record(view, &signed, None, &WithoutBlocks).err());
+            let slot = match validation_error {
                 Some(RecordValidationError::Rejected(RecordRejection::Conflict(_))) => {
-                    data.write_record(RECORD, &borsh::to_vec(&signed)?)?;
+                    data.write_record(ABANDONMENT_RECORD, &borsh::to_vec(&signed)?)?;
                     &self.proven
                 }
                 Some(RecordValidationError::Rejected(RecordRejection::Invalid(why)))
@@ -73,17 +79,20 @@ impl Abandonment {
                 }
                 _ => continue,
             };
-            let (epoch, base) = (signed.record.number, signed.record.base_height);
-            if kept.set(Arc::new(signed)).is_ok() {
+
+            let epoch = signed.record.number;
+            let base = signed.record.base_height;
+            if slot.set(Arc::new(signed)).is_ok() {
                 tracing::error!(%epoch, %base, "the chain continues without this node's newest blocks; see /readyz, and keep this data directory");
             }
             return Ok(true);
         }
+
         Ok(false)
     }
 }
 
-/// The ledger for a record that comes without a block, and so has none to execute.
+/// A stand-in for the ledger, to validate a record that comes without a block to execute.
 struct WithoutBlocks;
 
 impl DraftSignatureChecks for WithoutBlocks {}

@@ -1,4 +1,5 @@
-//! Asks each upstream for its head. The primary's answer waits for the next blocks, and brings them.
+//! Polls each upstream for its head. The request to the primary is a long poll, whose response
+//! waits for the next blocks and carries them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,16 +18,18 @@ use tokio::{
 
 use super::{
     Follower,
-    endpoint::{Endpoint, Trouble},
+    endpoint::{Endpoint, UpstreamFailure},
     source::{UpstreamSource, sync_block},
 };
 
-/// Time for the primary's answer, which waits up to 4 s. One with blocks may take longer, while it
-/// keeps arriving.
-const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
-const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Least interval between requests that brought no block: to the primary, and to any other upstream.
+/// The timeout of a long poll, which the primary holds for up to 4 s. A response with blocks may
+/// take longer, as long as data keeps arriving.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a request for the head alone.
+const HEAD_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The minimum interval between requests to the primary that bring no block.
 const PRIMARY_INTERVAL: Duration = Duration::from_millis(250);
+/// The minimum interval between requests to any other upstream.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The parts of the node that get what upstreams announce.
@@ -38,142 +41,156 @@ pub(crate) struct Parts {
     pub(crate) applier: Arc<dyn BlockApplier>,
 }
 
-/// Runs until the node ends.
+/// Polls all upstreams until the node stops.
 pub(crate) async fn run(follower: Arc<Follower>, node: Parts) -> anyhow::Result<()> {
     let node = Arc::new(node);
-    let watch = |index| Watch {
+    let poller = |index| UpstreamPoller {
         source: Arc::new(UpstreamSource::new(Arc::clone(&follower), index)),
         follower: &follower,
         index,
         node: &node,
     };
-    let watches = (0..follower.upstreams.len()).map(|index| watch(index).run());
-    try_join_all(watches).await.map(drop)
+    let pollers = (0..follower.upstreams.len()).map(|index| poller(index).run());
+    try_join_all(pollers).await.map(drop)
 }
 
-/// The task of one upstream.
-struct Watch<'a> {
+/// The polling task of one upstream.
+struct UpstreamPoller<'a> {
     follower: &'a Arc<Follower>,
     index: usize,
     source: Arc<UpstreamSource>,
     node: &'a Arc<Parts>,
 }
 
-impl Watch<'_> {
+impl UpstreamPoller<'_> {
     fn endpoint(&self) -> &Endpoint {
         &self.follower.upstreams[self.index].endpoint
     }
 
     async fn run(self) -> anyhow::Result<()> {
-        let (changed, mut logged) = (
-            &self.follower.upstreams[self.index].changed,
-            Some(Trouble::Unheard),
-        );
+        let standing_changed = &self.follower.upstreams[self.index].standing_changed;
+        let mut last_logged_failure = Some(UpstreamFailure::NotYetAnswered);
+
         loop {
-            let shunned = self
+            let remaining_ban = self
                 .follower
                 .roster
                 .lock()
-                .shunned_for(self.index, self.follower.now());
-            if !shunned.is_zero() {
-                self.publish(None, &mut logged);
-                sleep(shunned).await;
+                .remaining_ban(self.index, self.follower.now());
+            if !remaining_ban.is_zero() {
+                self.publish(None, &mut last_logged_failure);
+                sleep(remaining_ban).await;
             }
-            let (began, before) = (Instant::now(), self.node.chain.head().height());
+
+            let started_at = Instant::now();
+            let height_before = self.node.chain.head().height();
             let is_primary = self.follower.roster.lock().primary() == self.index;
             let bytes_before = self.endpoint().received_bytes.total();
             let outcome = tokio::select! {
                 outcome = self.poll(is_primary) => outcome?,
-                () = changed.notified() => continue,
+                () = standing_changed.notified() => continue,
             };
 
-            // On a slow line, an announcement can wait behind the upstream's long answers. Calling
-            // the upstream unavailable would abort those.
-            if let Err(Trouble::TooSlow(too_slow)) = &outcome {
+            // On a slow connection, an announcement can wait behind the upstream's long responses.
+            // Reporting the upstream as unavailable would abort those downloads.
+            if let Err(UpstreamFailure::TooSlow(too_slow)) = &outcome {
                 let bytes = self.endpoint().received_bytes.total() - bytes_before;
-                let is_line_busy = MinSpeed::floor(too_slow.period).check(bytes).is_ok();
-                if too_slow.is_silence() && is_line_busy {
+                let is_connection_busy = MinSpeed::floor(too_slow.period).check(bytes).is_ok();
+                if too_slow.is_silence() && is_connection_busy {
                     continue;
                 }
             }
 
             let head = outcome.as_ref().map(|(announced, _)| announced.height);
-            self.follower.roster.lock().note(
+            self.follower.roster.lock().record_head(
                 self.index,
-                head.map_err(Trouble::clone),
+                head.map_err(UpstreamFailure::clone),
                 self.follower.now(),
             );
             self.publish(
                 outcome.as_ref().ok().map(|(announced, _)| announced),
-                &mut logged,
+                &mut last_logged_failure,
             );
-            let interval = match outcome {
-                Ok((_, true)) if self.node.chain.head().height() > before => continue,
-                _ if is_primary => PRIMARY_INTERVAL,
-                _ => STANDBY_INTERVAL,
+
+            // After a poll whose blocks advanced the chain, poll again at once.
+            let brought_blocks = matches!(outcome, Ok((_, true)));
+            if brought_blocks && self.node.chain.head().height() > height_before {
+                continue;
+            }
+
+            let interval = if is_primary {
+                PRIMARY_INTERVAL
+            } else {
+                STANDBY_INTERVAL
             };
             tokio::select! {
-                () = sleep_until(began + interval) => {}
-                () = changed.notified() => {}
+                () = sleep_until(started_at + interval) => {}
+                () = standing_changed.notified() => {}
             }
         }
     }
 
-    /// Asks for the head, and applies what comes with it. Returns the announcement, and whether it had blocks. The outer error
-    /// ends the node.
+    /// Requests the head, and applies the records and blocks that come with it. Returns the
+    /// announcement, and whether it carried blocks. The outer error is fatal to the node.
     async fn poll(
         &self,
         is_primary: bool,
-    ) -> anyhow::Result<Result<(Announcement, bool), Trouble>> {
+    ) -> anyhow::Result<Result<(Announcement, bool), UpstreamFailure>> {
         if self.follower.abandonment.is_proven() {
-            return Ok(Err(Trouble::OtherTimeline));
+            return Ok(Err(UpstreamFailure::OtherTimeline));
         }
+
         let mut announced = match self.ask(is_primary).await {
             Ok(announced) => announced,
-            Err(trouble) => {
-                if matches!(trouble, Trouble::TooLarge | Trouble::Malformed) {
-                    self.source.strike(trouble.clone());
+            Err(failure) => {
+                if matches!(
+                    failure,
+                    UpstreamFailure::TooLarge | UpstreamFailure::Malformed
+                ) {
+                    self.source.strike(failure.clone());
                 }
-                return Ok(Err(trouble));
+                return Ok(Err(failure));
             }
         };
         self.correct_oldest_block(&mut announced).await;
-        let (timeline, blocks) = (
-            std::mem::take(&mut announced.timeline),
-            std::mem::take(&mut announced.blocks),
-        );
+
+        let timeline = std::mem::take(&mut announced.timeline);
+        let blocks = std::mem::take(&mut announced.blocks);
         let has_blocks = !blocks.is_empty();
         if timeline.is_empty() && !has_blocks {
             return Ok(Ok((announced, false)));
         }
-        let (follower, node) = (Arc::clone(self.follower), Arc::clone(self.node));
-        let take = move || -> anyhow::Result<Result<(), Trouble>> {
+
+        let follower = Arc::clone(self.follower);
+        let node = Arc::clone(self.node);
+        let apply = move || -> anyhow::Result<Result<(), UpstreamFailure>> {
             if follower
                 .abandonment
                 .examine(&node.chain, &node.data, timeline)?
             {
-                return Ok(Err(Trouble::OtherTimeline));
+                return Ok(Err(UpstreamFailure::OtherTimeline));
             }
-            match node
-                .applier
-                .apply(blocks.into_iter().map(sync_block).collect())
-            {
-                // Before the claim, or sync would fetch these blocks again.
+
+            let blocks = blocks.into_iter().map(sync_block).collect();
+            match node.applier.apply(blocks) {
+                // Report the new height before the upstream's head is published. Otherwise sync
+                // would fetch these blocks again.
                 Ok(height) => node.sync.report_committed(height),
                 Err(error) if error.is_peer_fault() => {
                     tracing::warn!(%error, "rejected a block from an upstream");
-                    return Ok(Err(Trouble::Invalid));
+                    return Ok(Err(UpstreamFailure::Invalid));
                 }
                 // The engine reports why it has stopped.
                 Err(_) => {}
             }
             Ok(Ok(()))
         };
-        let taken = spawn_blocking(take).await??;
-        if taken == Err(Trouble::Invalid) {
-            self.source.strike(Trouble::Invalid);
+
+        let applied = spawn_blocking(apply).await??;
+        if applied == Err(UpstreamFailure::Invalid) {
+            self.source.strike(UpstreamFailure::Invalid);
         }
-        Ok(taken.map(|()| (announced, has_blocks)))
+        Ok(applied.map(|()| (announced, has_blocks)))
     }
 
     /// Lowers the announced oldest block to the one that this node needs next, if the upstream
@@ -189,54 +206,68 @@ impl Watch<'_> {
         }
     }
 
-    async fn ask(&self, is_primary: bool) -> Result<Announcement, Trouble> {
-        let (chain, head) = (&self.node.chain, self.node.chain.head());
-        // The first answer must not wait, or the node would be unready for seconds on an idle chain.
-        let last_announced = self.follower.roster.lock().head_of(self.index).ok();
-        let is_heard = last_announced.is_some();
+    /// Requests the upstream's announcement, and checks its chain and its size.
+    async fn ask(&self, is_primary: bool) -> Result<Announcement, UpstreamFailure> {
+        let chain = &self.node.chain;
+        let head = chain.head();
 
-        // Blocks that sync is fetching would cross the line twice.
+        // The first request must not be a long poll, or the node would be unready for seconds on an
+        // idle chain.
+        let last_announced = self.follower.roster.lock().head_of(self.index).ok();
+        let has_answered = last_announced.is_some();
+
+        // Do not ask for blocks that sync is fetching: they would be downloaded twice.
         let is_left_to_sync =
             last_announced > Some(head.height()) && self.node.sync.status().borrow().is_syncing;
-        let wants_blocks = is_primary && is_heard && !is_left_to_sync && !chain.lacks_state();
+        let wants_blocks = is_primary && has_answered && !is_left_to_sync && !chain.lacks_state();
+
         let request = SyncRequest::Head {
             height: head.height(),
             epoch: head.validators.epoch(),
             wants_blocks,
         };
-        let time = if wants_blocks {
-            PRIMARY_TIMEOUT
+        let timeout = if wants_blocks {
+            LONG_POLL_TIMEOUT
         } else {
-            STANDBY_TIMEOUT
+            HEAD_REQUEST_TIMEOUT
         };
-        let announced: Announcement = self.endpoint().sync(&request, time).await?;
-        let most_blocks = if wants_blocks {
+        let announced: Announcement = self.endpoint().sync(&request, timeout).await?;
+
+        let max_blocks = if wants_blocks {
             MAX_NEW_BLOCKS as usize
         } else {
             0
         };
+        let is_too_large =
+            announced.blocks.len() > max_blocks || announced.timeline.len() > MAX_TIMELINE_RECORDS;
+
         if announced.genesis != chain.spec().chain.genesis_hash {
-            Err(Trouble::OtherChain(announced.genesis))
-        } else if announced.blocks.len() > most_blocks
-            || announced.timeline.len() > MAX_TIMELINE_RECORDS
-        {
-            Err(Trouble::TooLarge)
+            Err(UpstreamFailure::OtherChain(announced.genesis))
+        } else if is_too_large {
+            Err(UpstreamFailure::TooLarge)
         } else {
             Ok(announced)
         }
     }
 
-    /// Passes the upstream's standing on to sync and to the log, and reviews who is the primary.
-    fn publish(&self, announced: Option<&Announcement>, logged: &mut Option<Trouble>) {
-        let (follower, upstream, key) = (self.follower, self.endpoint(), self.endpoint().key());
-        let own = self.node.chain.head().height();
+    /// Reports the upstream's head or failure to sync and to the log, and lets the roster choose
+    /// the primary again.
+    fn publish(
+        &self,
+        announced: Option<&Announcement>,
+        last_logged_failure: &mut Option<UpstreamFailure>,
+    ) {
+        let follower = self.follower;
+        let upstream = self.endpoint();
+        let key = upstream.key();
+        let own_head = self.node.chain.head().height();
+
         let mut roster = follower.roster.lock();
-        let (trouble, primary) = (
-            roster.head_of(self.index).err().cloned(),
-            roster.review(own, follower.now()),
-        );
+        let failure = roster.head_of(self.index).err().cloned();
+        let new_primary = roster.review(own_head, follower.now());
         drop(roster);
-        let announced = announced.filter(|_| trouble.is_none());
+
+        let announced = announced.filter(|_| failure.is_none());
         let offer = UpstreamOffer {
             source: Arc::clone(&self.source) as _,
             oldest_block_and_current_epoch: announced
@@ -251,18 +282,21 @@ impl Watch<'_> {
             }
             None => self.node.sync.report_peer_disconnected(key),
         }
-        // The kind decides, since an upstream chooses the text.
-        let kind = |trouble: &Option<Trouble>| trouble.as_ref().map(std::mem::discriminant);
-        if kind(&trouble) != kind(logged) {
-            match &trouble {
-                Some(trouble) => tracing::warn!(%upstream, "this upstream {trouble}"),
+
+        // Log only when the kind of failure changes. The upstream controls the text, and could
+        // flood the log by varying it.
+        let kind = |failure: &Option<UpstreamFailure>| failure.as_ref().map(std::mem::discriminant);
+        if kind(&failure) != kind(last_logged_failure) {
+            match &failure {
+                Some(failure) => tracing::warn!(%upstream, "this upstream {failure}"),
                 None => tracing::info!(%upstream, "this upstream is responding"),
             }
-            *logged = trouble;
+            *last_logged_failure = failure;
         }
-        if let Some(primary) = primary.map(|index| &follower.upstreams[index]) {
+
+        if let Some(primary) = new_primary.map(|index| &follower.upstreams[index]) {
             tracing::info!(upstream = %primary.endpoint, "failing over to this upstream");
-            primary.changed.notify_one();
+            primary.standing_changed.notify_one();
         }
     }
 }

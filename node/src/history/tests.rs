@@ -9,7 +9,7 @@ fn open(dir: &Path, retention: Retention) -> History {
 }
 
 #[test]
-fn a_promise_outlives_restarts_other_settings_and_damage() {
+fn a_full_copy_promise_survives_restarts_other_settings_and_damage() {
     let dir = tempfile::tempdir().unwrap();
     let limited = open(dir.path(), Retention::Blocks(2_000));
     assert_eq!(limited.floor(Origin::ZERO, HEAD), Height(48_000));

@@ -16,27 +16,28 @@ use tokio::sync::watch;
 
 use super::CallError;
 
-/// The authority that this node obeys: that of the highest generation that it has met, in a directive or in a record
-/// of its chain. Clones share the mandate.
+/// The authority that this node obeys: the one with the highest generation that the node has seen,
+/// in a directive or in an epoch record of its chain. Clones share the mandate.
 #[derive(Clone, Debug)]
 pub struct ObeyedAuthority {
     chain: ChainRef,
     authorities: GenesisAuthorities,
-    /// Of the directives.
+    /// The authority under which the node last accepted a directive.
     mandate: watch::Sender<LastObeyedAuthority>,
-    /// Of the records: a node that missed the directives, or joined later, meets the authority there. The chain keeps it
-    /// durably.
+    /// The chain's head, which shows the authority of the epoch records. A node that missed the
+    /// directives, or joined later, learns of the authority there. The chain stores it durably.
     heads: Option<watch::Receiver<Arc<Head>>>,
 }
 
 impl ObeyedAuthority {
-    /// Returns the authority of a chain for a node that has accepted this mandate; `None` when the genesis names none.
+    /// Returns the authority of a chain for a node that has accepted `mandate`, or `None` if the
+    /// genesis names no authority.
     pub fn of(genesis: &GenesisDocument, mandate: LastObeyedAuthority) -> Option<Self> {
         let authorities = genesis.axolotl().authorities();
         Self::new(genesis.chain(), authorities, mandate)
     }
 
-    /// See [`Self::of`].
+    /// Does the same as [`Self::of`], given only the relevant parts of the genesis.
     pub fn new(
         chain: ChainRef,
         authorities: GenesisAuthorities,
@@ -51,10 +52,12 @@ impl ObeyedAuthority {
         })
     }
 
-    /// Obeys no authority either that the records of the chain show to be replaced.
+    /// Follows the chain's head, to also reject authorities that the epoch records have replaced.
     pub fn following(self, heads: watch::Receiver<Arc<Head>>) -> Self {
-        let heads = Some(heads);
-        Self { heads, ..self }
+        Self {
+            heads: Some(heads),
+            ..self
+        }
     }
 
     /// Returns the chain.
@@ -69,59 +72,69 @@ impl ObeyedAuthority {
     /// Returns the lowest generation that this node obeys.
     pub fn generation(&self) -> u64 {
         let mandate = *self.mandate.borrow();
-        self.head().map_or(mandate.authority_generation, |head| {
-            let certified = head
-                .certificate
-                .as_ref()
-                .map(|certificate| certificate.epoch);
-            mandate
-                .lowest_obeyed_generation(&head.validators, certified)
-                .max(head.authority_generation)
-        })
+        let Some(head) = self.head() else {
+            return mandate.authority_generation;
+        };
+
+        let certified_epoch = head
+            .certificate
+            .as_ref()
+            .map(|certificate| certificate.epoch);
+        mandate
+            .lowest_obeyed_generation(&head.validators, certified_epoch)
+            .max(head.authority_generation)
     }
 
-    /// Returns the mandate of the directives as it changes.
+    /// Subscribes to the mandate: the authority under which the node last accepted a directive.
     pub fn watch(&self) -> watch::Receiver<LastObeyedAuthority> {
         self.mandate.subscribe()
     }
 
-    /// Obeys no authority of a lower generation while this mandate holds. It must be durable before.
+    /// Rejects authorities of a lower generation for as long as `mandate` holds. The caller must
+    /// make the mandate durable first.
     pub fn accept(&self, mandate: LastObeyedAuthority) {
         self.mandate.send_replace(mandate);
     }
 
-    /// Returns the authority that an appointment names, or that of the genesis without one; `None` when this node does
-    /// not obey it.
+    /// Returns the authority that `appointment` names, or the genesis authority if there is no
+    /// appointment. Returns `None` if this node does not obey that authority.
     pub fn appointed(&self, appointment: Option<&Appointment>) -> Option<Authority> {
-        Some(self.mandated(appointment)?.0)
+        Some(self.appointed_with_mandate(appointment)?.0)
     }
 
-    /// As [`Self::appointed`], with the authority's mandate.
-    pub(super) fn mandated(
+    /// Returns the same authority as [`Self::appointed`], together with its mandate.
+    pub(super) fn appointed_with_mandate(
         &self,
         appointment: Option<&Appointment>,
     ) -> Option<(Authority, LastObeyedAuthority)> {
+        // Anybody can add approvals to an appointment, and each would cost a signature check.
         if appointment.is_some_and(Appointment::is_padded) {
             return None;
         }
+
         let head = self.head();
         let owners = head.as_ref().and_then(|head| head.validators.ownership());
         let authority = self
             .authorities
             .appointed_authority(&self.chain, owners, appointment)?;
-        let permanent = LastObeyedAuthority {
+
+        let permanent_mandate = LastObeyedAuthority {
             authority_generation: authority.generation,
             appointment_not_yet_on_chain: None,
         };
-        let mandate = head.map_or(permanent, |head| {
+        let mandate = head.map_or(permanent_mandate, |head| {
             LastObeyedAuthority::of(authority, &head.validators)
         });
         (authority.generation >= self.generation()).then_some((authority, mandate))
     }
 
-    /// Returns the authority of a directive, if owners whom this node has yet to sync appointed it. It may name peers to sync from,
-    /// and nothing else: those owners' record may never have become final.
-    pub(super) fn appointed_ahead(&self, directive: &SignedDirective) -> Option<Authority> {
+    /// Returns the authority of a directive, if it was appointed by owners whose epoch record this
+    /// node has not synced yet. Such an authority may only name peers to sync from, because that
+    /// record may never have become final.
+    pub(super) fn appointed_by_unsynced_owners(
+        &self,
+        directive: &SignedDirective,
+    ) -> Option<Authority> {
         let head = self
             .head()
             .filter(|_| matches!(directive.directive, Directive::Peers { .. }))?;
@@ -129,56 +142,70 @@ impl ObeyedAuthority {
             .appointment
             .as_deref()
             .filter(|appointment| !appointment.is_padded())?;
-        let mut owners = follow_owners(
+
+        let authority = follow_owners(
             &self.chain,
             &self.authorities,
             &head.validators,
             &directive.owner_change_records,
         )
-        .into_iter();
-        let authority = owners.find_map(|owners| {
+        .into_iter()
+        .find_map(|owners| {
             self.authorities
                 .appointed_authority(&self.chain, Some(owners), Some(appointment))
         })?;
         (authority.generation >= head.authority_generation).then_some(authority)
     }
 
-    /// Waits until a new epoch, or its first block, makes this node obey an authority.
-    pub(super) async fn comes_to_obey(&self, appointment: Option<&Appointment>) {
-        let (mut heads, mut judged) = (self.heads.clone(), None);
+    /// Waits until a new epoch, or its first block, makes this node obey the authority that
+    /// `appointment` names.
+    pub(super) async fn wait_until_obeyed(&self, appointment: Option<&Appointment>) {
+        let mut heads = self.heads.clone();
+        let mut last_checked = None;
         while let Some(heads) = &mut heads {
             let epoch = heads.borrow_and_update().validators.epoch();
-            let standing = (epoch, self.generation());
-            if judged.replace(standing) != Some(standing) && self.appointed(appointment).is_some() {
+            let epoch_and_generation = (epoch, self.generation());
+
+            // Verifying an appointment costs signature checks, so do not repeat it for every block.
+            let has_changed =
+                last_checked.replace(epoch_and_generation) != Some(epoch_and_generation);
+            if has_changed && self.appointed(appointment).is_some() {
                 return;
             }
+
             if heads.changed().await.is_err() {
                 break;
             }
         }
+
+        // Without further heads, the answer cannot change.
         std::future::pending::<()>().await;
     }
 
-    /// Returns whether the offline keys protect this node from the authority: it is a validator, and the genesis names some.
+    /// Returns whether the authority is forbidden to stop `node`. That is so for a validator on a
+    /// chain with offline keys or owners.
     pub(super) fn cannot_stop(&self, node: &PublicKey) -> bool {
-        let heads = self.heads.as_ref();
-        heads.is_some_and(|heads| !self.authorities.may_stop(node, &heads.borrow().validators))
+        self.heads
+            .as_ref()
+            .is_some_and(|heads| !self.authorities.may_stop(node, &heads.borrow().validators))
     }
 
-    /// Returns whether the authority has signed this hold of the process that registers with `request`.
-    pub(super) fn holds(
+    /// Returns whether the authority has signed `hold`, an order not to vote, for the process that
+    /// registers with `request`.
+    pub(super) fn has_signed_hold(
         &self,
         caller: PublicKey,
         request: &RegisterRequest,
         hold: &SignedStopOrNoVoteOrder,
     ) -> bool {
-        let notice = hold_sign_bytes(self.chain.id.0, &caller, &request.process_id);
+        let signed_bytes = hold_sign_bytes(self.chain.id.0, &caller, &request.process_id);
         self.appointed(hold.appointment.as_deref())
-            .is_some_and(|authority| authority.key.verify(&notice, &hold.signature))
+            .is_some_and(|authority| authority.key.verify(&signed_bytes, &hold.signature))
     }
 
-    /// Returns whether `error` is the authority's signed refusal of the process that registers with `request`.
-    pub(super) fn refuses(
+    /// Returns whether `error` is the authority's signed refusal of the process that registers with
+    /// `request`.
+    pub(super) fn has_signed_refusal(
         &self,
         caller: PublicKey,
         request: &RegisterRequest,
@@ -188,8 +215,9 @@ impl ObeyedAuthority {
             return false;
         };
         let problem: &Problem = problem;
-        let proof = problem.signed_stop_order.as_deref();
-        let authority = self.appointed(proof.and_then(|proof| proof.appointment.as_deref()));
+
+        let stop_order = problem.signed_stop_order.as_deref();
+        let authority = self.appointed(stop_order.and_then(|order| order.appointment.as_deref()));
         authority.is_some_and(|authority| {
             problem.refuses_process(
                 &authority.key,

@@ -1,4 +1,8 @@
-//! Single calls to the registry, signed with the node's key. Each has a timeout of [`CALL_TIMEOUT`] per replica.
+//! Single calls to the registry, signed with the node's key. Each has a timeout of [`CALL_TIMEOUT`]
+//! per replica.
+//!
+//! Some calls are *counted*: the registry accepts their anti-replay counters only in increasing
+//! order, so the client sends them one at a time. Plain reads are not counted.
 
 use std::{
     io,
@@ -37,12 +41,16 @@ use zeroize::Zeroizing;
 
 /// A call, connecting included, must be answered in this time.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for the head and for the body of a relayed answer, which may have megabytes.
-const READER_TIMEOUT: Duration = Duration::from_secs(12);
-/// Largest answer that is read, bytes: a genesis document with many accounts.
+/// The timeout for the headers, and again for the body, of an answer that the registry relays from
+/// a reader of stored history. Such an answer may have megabytes.
+const HISTORY_READER_TIMEOUT: Duration = Duration::from_secs(12);
+/// The size limit of an answer. It leaves room for a genesis document with many accounts.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// The size limit of the problem document in an error response.
+const MAX_PROBLEM_BYTES: usize = 64 << 10;
 
-/// File beside the join token with the CA that the registry will have after a change of its authority key.
+/// The file, next to the join token, with the CA that the registry will have after a change of its
+/// authority key.
 const NEXT_CA_FILE: &str = "next-ca.pem";
 
 /// Why a call to the registry failed.
@@ -57,13 +65,13 @@ pub enum CallError {
         /// Error of the HTTP client.
         detail: String,
     },
-    /// No replica served the call, and some responded: with 503, which a refusal may be too.
+    /// No replica served the call, but at least one responded with 503, which may be a refusal.
     #[error("the registry cannot be reached: {detail}")]
     Unavailable {
         /// The fault of each replica.
         detail: String,
     },
-    /// No whole answer in time.
+    /// The complete answer did not arrive in time.
     #[error("the registry cannot be reached: request timed out")]
     Late,
     /// An answer that cannot be read.
@@ -84,7 +92,7 @@ impl CallError {
         }
     }
 
-    /// Returns whether the same call may succeed later without anything being changed at this node.
+    /// Returns whether the same call may succeed later without any change to this node.
     pub fn retryable(&self) -> bool {
         match self {
             Self::Unreachable { .. }
@@ -92,7 +100,7 @@ impl CallError {
             | Self::Late
             | Self::Unreadable { .. }
             | Self::TooLong(_) => true,
-            // 401: a clock that is being set, a token file that is being written.
+            // A 401 can be temporary: the clock may not be set yet, or the token file not written.
             Self::Refused(problem) => {
                 problem.status >= 500
                     || matches!(problem.status, 401 | 403 | 404 | 408 | 429)
@@ -101,12 +109,13 @@ impl CallError {
         }
     }
 
-    /// Returns whether something responded, so that another call is worth its timeout.
+    /// Returns whether a server responded. If none did, another call would probably just time out.
     pub(super) fn is_response(&self) -> bool {
         !matches!(self, Self::Unreachable { .. } | Self::Late)
     }
 
-    /// Returns what stays the same while calls fail for one reason. The text of a refusal may contain the time.
+    /// Returns a description that stays the same while calls fail for the same reason. It omits the
+    /// text of a refusal, which may contain the current time.
     pub(super) fn cause(&self) -> String {
         match self {
             Self::Refused(problem) => {
@@ -116,12 +125,13 @@ impl CallError {
         }
     }
 
-    /// Returns whether another key has the requested label, and has not failed yet.
+    /// Returns whether the requested label belongs to another key, whose node does not count as
+    /// failed yet.
     pub fn label_taken(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.type_uri == problem::LABEL_TAKEN)
     }
 
-    /// Returns whether the registry does not know this node (any more): it must register.
+    /// Returns whether the registry does not know this node, so that the node must register again.
     pub fn unknown_node(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.type_uri == problem::UNKNOWN_NODE)
     }
@@ -132,7 +142,9 @@ impl From<SendError> for CallError {
         match error {
             SendError::Http(error) => unreachable(&error),
             SendError::Late => Self::Late,
-            SendError::NoReplica(ref faults) if faults.iter().any(|one| one.status.is_some()) => {
+            SendError::NoReplica(ref faults)
+                if faults.iter().any(|fault| fault.status.is_some()) =>
+            {
                 Self::Unavailable {
                     detail: error.to_string(),
                 }
@@ -144,7 +156,7 @@ impl From<SendError> for CallError {
     }
 }
 
-/// Why there is no client.
+/// Why a [`RegistryClient`] cannot be created.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
     /// Not an address of a registry.
@@ -155,7 +167,7 @@ pub enum ClientError {
     Setup(Arc<reqwest::Error>),
 }
 
-/// Why there is no token.
+/// Why the join token cannot be read.
 #[derive(Debug, thiserror::Error)]
 enum TokenFault {
     #[error(transparent)]
@@ -201,20 +213,22 @@ struct Inner {
     urls: watch::Sender<RegistryUrls>,
     key: KeyPair,
     join_token_file: Option<PathBuf>,
-    /// Counter of the last signed call. Held while a signed call is under way, because the
-    /// registry takes counters only in order.
-    counter: Mutex<u64>,
-    /// Why the last registration or heartbeat has failed, until a heartbeat is accepted.
+    /// The anti-replay counter of the last counted call. The lock is held while such a call is in
+    /// progress, because the registry accepts counters only in increasing order.
+    anti_replay_counter: Mutex<u64>,
+    /// Why the last registration or heartbeat failed. An accepted heartbeat clears it.
     presence_failure: parking_lot::Mutex<Option<String>>,
 }
 
-/// Calls one registry in the name of one key. Clones are cheap, and share the counter and the choice of replica.
+/// Calls one registry on behalf of one key. Clones are cheap, and share the anti-replay counter and
+/// the choice of replica.
 #[derive(Clone)]
 pub struct RegistryClient(Arc<Inner>);
 
 fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 fn unreachable(error: &reqwest::Error) -> CallError {
@@ -225,8 +239,8 @@ fn unreachable(error: &reqwest::Error) -> CallError {
     CallError::Unreachable { detail: text }
 }
 
-/// Returns the token in a file, if one is named.
-fn token_in(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
+/// Reads the join token from `file`. Returns `None` if no file is given.
+fn read_token(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
     let Some(file) = file else {
         return Ok(None);
     };
@@ -234,23 +248,33 @@ fn token_in(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
     Ok(Some(Token::from_file_content(&line)?))
 }
 
-/// Returns trust in the CA that a join token names, and in any that is announced beside it.
-fn trust_in(token_file: &Path) -> Option<Trust> {
-    let ca = token_in(Some(token_file)).ok()??.ca()?;
+/// Returns the CAs to trust: the CA that the join token names, and the one in [`NEXT_CA_FILE`] if
+/// that file exists.
+fn trust_from_token_file(token_file: &Path) -> Option<Trust> {
+    let ca = read_token(Some(token_file)).ok()??.ca()?;
     let current = Trust::Registry(Arc::new(move || Some(ca)));
-    let next = token_file.with_file_name(NEXT_CA_FILE);
-    match next.exists().then(|| Trust::from_file(&next, |_| None)) {
-        Some(Ok(next)) => return Some(Trust::Either(Arc::new([current, next.for_registry()]))),
-        Some(Err(fault)) => tracing::warn!("the registry's next CA is not trusted: {fault}"),
-        None => {}
+
+    let next_ca_file = token_file.with_file_name(NEXT_CA_FILE);
+    if !next_ca_file.exists() {
+        return Some(current);
     }
-    Some(current)
+
+    match Trust::from_file(&next_ca_file, |_| None) {
+        Ok(next) => Some(Trust::Either(Arc::new([current, next.for_registry()]))),
+        Err(fault) => {
+            tracing::warn!("the registry's next CA is not trusted: {fault}");
+            Some(current)
+        }
+    }
 }
 
 impl RegistryClient {
-    /// A client of the registry at `urls`, a value of `REGISTRY_URL`. The token is read from its
-    /// file at each registration, and at each handshake for the CA that it names: it may be written after the node has started.
-    /// Without a token, each handshake reads `SSL_CERT_FILE`, since another registry has another CA.
+    /// Creates a client of the registry at `urls`, a value of `REGISTRY_URL`.
+    ///
+    /// The join token may be written after the node has started. Its file is therefore read at each
+    /// registration, and at each TLS handshake for the CA that the token names. Without a token,
+    /// each handshake reads `SSL_CERT_FILE`, because the node may have moved to another registry
+    /// with another CA.
     ///
     /// # Errors
     /// When an entry is not an HTTP URL.
@@ -260,9 +284,10 @@ impl RegistryClient {
         join_token_file: Option<PathBuf>,
     ) -> Result<Self, ClientError> {
         let urls = watch::Sender::new(urls.parse()?);
-        let file = join_token_file.clone();
-        let trust = Trust::System.reloaded_by(move || match &file {
-            Some(file) => trust_in(file),
+
+        let token_file = join_token_file.clone();
+        let trust = Trust::System.reloaded_by(move || match &token_file {
+            Some(file) => trust_from_token_file(file),
             None => Trust::system_bundle_now(),
         });
         let http = trusting(trust)
@@ -272,12 +297,13 @@ impl RegistryClient {
             .user_agent(concat!("axolotl/", env!("CARGO_PKG_VERSION")))
             .build()
             .map_err(|e| ClientError::Setup(Arc::new(e)))?;
+
         Ok(Self(Arc::new(Inner {
             http,
             urls,
             key,
             join_token_file,
-            counter: Mutex::new(0),
+            anti_replay_counter: Mutex::new(0),
             presence_failure: parking_lot::Mutex::default(),
         })))
     }
@@ -310,14 +336,17 @@ impl RegistryClient {
         }
     }
 
-    /// Builds a request to one replica. Each attempt has its own signature: an earlier one may have been counted.
+    /// Builds a signed request to one replica. Each attempt gets a new counter and signature,
+    /// because the registry may have recorded the counter of an earlier attempt.
     fn request(&self, url: &str, call: &Call<'_>, counter: &mut u64) -> RequestBuilder {
         let now_ms = wall_ms();
         *counter = (*counter + 1).max(now_ms);
+
         let Call { method, path, .. } = call;
         let body = call.body.as_deref().unwrap_or_default();
         let key = &self.0.key;
         let signature = RequestSignature::new(key, method.as_str(), path, body, now_ms, *counter);
+
         let mut request = self.0.http.request(method.clone(), format!("{url}{path}"));
         for (name, value) in signature.headers() {
             request = request.header(name, value);
@@ -333,31 +362,36 @@ impl RegistryClient {
         request
     }
 
-    /// Sends a call that the registry counts. Returns the replica's URL and the response, once its head has arrived.
+    /// Sends a call whose anti-replay counter the registry checks. Returns the replica's URL and
+    /// the response as soon as the headers have arrived.
     async fn send_counted(&self, call: Call<'_>) -> Result<(PrivateUrl, Response), CallError> {
-        let mut counter = self.0.counter.lock().await;
+        let mut counter = self.0.anti_replay_counter.lock().await;
         let urls = self.urls();
         let request = |url: &str| self.request(url, &call, &mut counter);
         let sent = urls.send(call.retry, CALL_TIMEOUT, request).await;
         drop(counter);
+
         let (url, response) = sent?;
-        Ok((url.clone(), refused(response).await?))
+        Ok((url.clone(), require_success(response).await?))
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        read(self.open(path).await?).await
+        read_json(self.open(path).await?).await
     }
 
-    /// Reads, and returns when the head of the answer has arrived. The call is signed, because a registry may let only nodes
-    /// and the holders of a token read; it is not counted there, and so waits for no other call.
+    /// Sends a GET request, and returns as soon as the response's headers have arrived.
+    ///
+    /// The call is signed, because a registry may restrict reads to nodes and token holders. The
+    /// registry does not check its anti-replay counter, so it need not wait for other calls.
     pub(super) async fn open(&self, path: &str) -> Result<Response, CallError> {
         let call = Call::get(path);
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self.urls().send(call.retry, CALL_TIMEOUT, request).await?;
-        refused(response).await
+        require_success(response).await
     }
 
-    /// Passes a request to a reader of stored history, and returns its answer. Not counted, like [`Self::open`].
+    /// Has the registry relay a request to a reader of stored history, and returns the answer. Like
+    /// [`Self::open`], this does not wait for other calls.
     pub(super) async fn ask_reader(
         &self,
         reader: ProcessId,
@@ -368,35 +402,33 @@ impl RegistryClient {
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self
             .urls()
-            .send(call.retry, READER_TIMEOUT, request)
+            .send(call.retry, HISTORY_READER_TIMEOUT, request)
             .await?;
-        body(
-            refused(response).await?,
-            MAX_HISTORY_ANSWER_BYTES,
-            READER_TIMEOUT,
-        )
-        .await
+
+        let response = require_success(response).await?;
+        read_body(response, MAX_HISTORY_ANSWER_BYTES, HISTORY_READER_TIMEOUT).await
     }
 
     async fn post<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, CallError> {
         let (_, response) = self.send_counted(call).await?;
-        read(response).await
+        read_json(response).await
     }
 
-    /// Announces the node.
+    /// Registers the node.
     ///
     /// # Errors
     /// See [`CallError`].
     pub async fn register(&self, request: &RegisterRequest) -> Result<RegisterResponse, CallError> {
-        let (token, fault) = match token_in(self.0.join_token_file.as_deref()) {
+        let (token, token_fault) = match read_token(self.0.join_token_file.as_deref()) {
             Ok(token) => (token, None),
             Err(fault) => (None, Some(fault)),
         };
         let call = Call::post("/register", request)?;
         let mut answer = self.post(Call { token, ..call }).await;
-        // Only a key that the registry does not know needs the token: the fault is reported only
-        // then.
-        if let (Err(CallError::Refused(problem)), Some(fault)) = (&mut answer, fault)
+
+        // Only a key that the registry does not know needs the token, so report an unreadable token
+        // file only if the registry asks for a token.
+        if let (Err(CallError::Refused(problem)), Some(fault)) = (&mut answer, token_fault)
             && problem.type_uri == problem::JOIN_TOKEN
         {
             let file = self.0.join_token_file.as_deref().unwrap_or(Path::new(""));
@@ -436,7 +468,8 @@ impl RegistryClient {
     /// Asks for the frontier after a registration or heartbeat has failed with `error`. Without it,
     /// a refused validator on an old disk would sign where the chain has moved on.
     ///
-    /// Returns `None` if the registry is unreachable, is of release 0.6, or knows no seat of this key.
+    /// Returns `None` if the registry is unreachable, runs release 0.6, or knows no seat of this
+    /// key.
     pub(super) async fn frontier_after(
         &self,
         error: &CallError,
@@ -461,7 +494,7 @@ impl RegistryClient {
         self.get("/discover").await
     }
 
-    /// The genesis document; `None` while it is forming.
+    /// Returns the genesis document, or `None` while the registry is still forming it.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -470,12 +503,12 @@ impl RegistryClient {
             Ok(value) => GenesisDocument::from_value(value)
                 .map(Some)
                 .map_err(|e: GenesisError| CallError::unreadable(&e)),
-            Err(CallError::Refused(p)) if p.type_uri == problem::FORMING => Ok(None),
+            Err(CallError::Refused(refusal)) if refusal.type_uri == problem::FORMING => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the genesis without its accounts, where it has many; unchecked.
+    /// Returns the summary of a large genesis, which omits the accounts. It is not verified here.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -483,7 +516,7 @@ impl RegistryClient {
         self.get("/genesis/summary").await
     }
 
-    /// Every epoch record.
+    /// Returns every epoch record.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -491,7 +524,7 @@ impl RegistryClient {
         self.get("/membership").await
     }
 
-    /// Reports that no block is decided; returns the registry's reaction.
+    /// Reports that consensus decides no block. Returns the registry's reply.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -506,14 +539,15 @@ impl RegistryClient {
         self.send_counted(call).await.map(drop)
     }
 
-    /// Asks the registry to take this node out of the validators, and then to stop it.
+    /// Asks the registry to remove this node from the validator set, and then to stop it.
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn drain(&self, own: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
-        let path = format!("/nodes/{own}/drain");
+    pub async fn drain(&self, own_label: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
+        let path = format!("/nodes/{own_label}/drain");
         let mut call = Call::post(&path, &serde_json::json!({}))?;
-        // An operator's command: after an unknown outcome, the operator decides.
+        // This is an operator's command. If its outcome is unknown, the operator decides whether to
+        // repeat it.
         call.retry = Retry::Never;
         self.post(call).await
     }
@@ -527,7 +561,8 @@ impl RegistryClient {
         accepted.map(|_: Notice| ())
     }
 
-    /// Opens the control stream, for directives with numbers above `after`. Returns the replica's URL too.
+    /// Opens the control stream for directives with numbers above `after`. Also returns the URL of
+    /// the replica that serves the stream.
     pub(super) async fn open_control(
         &self,
         after: u64,
@@ -537,21 +572,30 @@ impl RegistryClient {
     }
 }
 
-/// Turns an answer that is no success into its problem. Where the registry itself failed, the problem names the request, under
-/// whose id the registry's log has the cause.
-async fn refused(response: Response) -> Result<Response, CallError> {
+/// Returns a successful response unchanged, and turns any other into [`CallError::Refused`].
+///
+/// After an internal error of the registry, the problem includes the request ID, under which the
+/// registry has logged the cause.
+async fn require_success(response: Response) -> Result<Response, CallError> {
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
-    let id = response.headers().get(REQUEST_ID_HEADER);
-    let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
-    let body = body(response, 64 << 10, CALL_TIMEOUT).await;
-    let problem = body
+
+    let request_id = response
+        .headers()
+        .get(REQUEST_ID_HEADER)
+        .and_then(|id| id.to_str().ok())
+        .map(str::to_owned);
+    let body = read_body(response, MAX_PROBLEM_BYTES, CALL_TIMEOUT).await;
+
+    let mut problem = body
         .ok()
-        .and_then(|body| json::from_slice::<Problem>(&body).ok());
-    let mut problem = problem.unwrap_or_else(|| blank_problem(status));
-    if let Some(id) = id.filter(|_| status == StatusCode::INTERNAL_SERVER_ERROR) {
+        .and_then(|body| json::from_slice::<Problem>(&body).ok())
+        .unwrap_or_else(|| blank_problem(status));
+    if status == StatusCode::INTERNAL_SERVER_ERROR
+        && let Some(id) = request_id
+    {
         problem.detail = format!("{} (request {id})", problem.detail);
     }
     Err(CallError::Refused(Box::new(problem)))
@@ -569,9 +613,9 @@ fn blank_problem(status: StatusCode) -> Problem {
     }
 }
 
-/// Reads a body. A short one must arrive within `period`. A long one, such as a genesis, must keep
-/// the floor of speed in each period.
-async fn body(
+/// Reads a response's body. A short body must arrive within `period`. A long body, such as a
+/// genesis, must keep up the minimum speed in each period.
+async fn read_body(
     response: Response,
     max_bytes: usize,
     period: Duration,
@@ -586,8 +630,8 @@ async fn body(
         .ok_or(CallError::TooLong(max_bytes))
 }
 
-async fn read<T: DeserializeOwned>(response: Response) -> Result<T, CallError> {
-    let body = body(response, MAX_ANSWER_BYTES, CALL_TIMEOUT).await?;
+async fn read_json<T: DeserializeOwned>(response: Response) -> Result<T, CallError> {
+    let body = read_body(response, MAX_ANSWER_BYTES, CALL_TIMEOUT).await?;
     json::from_slice(&body).map_err(|e| CallError::unreadable(&e))
 }
 

@@ -1,12 +1,16 @@
-//! Directives of the registry, on a stream that the node opens and keeps open.
+//! Receives the registry's directives on the control stream, which the node opens and keeps open.
 //!
-//! A directive is valid when the authority signed it, for this node, on this chain, with a number above
-//! the last one's, though not far above: otherwise the largest number, signed by a thief of the authority's key, would
-//! be the last. The number is made durable before the directive is passed on: a directive is
-//! executed once or, after a crash in between, not at all; the registry sends the current state again
-//! on every new stream. The node reports the number when it opens a stream, and the registry numbers
-//! its directives above it: those of a registry that was restored from a copy, or adopted the chain,
-//! would otherwise be ignored.
+//! A directive is valid if the authority signed it for this node on this chain, and its number is
+//! above that of the last directive. The number must not be far above: otherwise a thief of the
+//! authority key could sign the largest number, and no directive could ever follow.
+//!
+//! The number is made durable before the directive is passed on. A directive is thus executed once
+//! or, after a crash in between, not at all. The registry sends the current state again on every
+//! new stream.
+//!
+//! The node reports its last number when it opens a stream, and the registry continues above that
+//! number. Otherwise the node would ignore the directives of a registry that was restored from a
+//! copy, or that adopted the chain.
 
 use std::{io, time::Duration};
 
@@ -27,24 +31,24 @@ use tokio_util::{
 use super::{Backoff, CallError, ObeyedAuthority, RegistryClient};
 
 /// A stream without any data for this long, keep-alives included, is closed.
-pub const STREAM_SILENCE: Duration = Duration::from_secs(15);
-/// Longest line, bytes: a directive with every peer of a large network.
+pub const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The size limit of a line. It leaves room for a directive with every peer of a large network.
 const MAX_LINE_BYTES: usize = 4 << 20;
 const _: () = assert!(MAX_PEERS_DIRECTIVE_BYTES + 4 * MAX_OWNER_CHANGES_BYTES < MAX_LINE_BYTES);
 
 /// Why a directive is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectiveFault {
-    /// Not readable.
+    /// The directive cannot be decoded.
     #[error("it is malformed: {detail}")]
     Unreadable {
         /// Error of the decoder.
         detail: String,
     },
-    /// For another node.
+    /// The directive is addressed to another node.
     #[error("it is for {0}")]
     Addressee(PublicKey),
-    /// Its authority is not appointed, or another one has been appointed since.
+    /// The directive's authority is not appointed, or has been replaced.
     #[error(
         "its authority is replaced, or not appointed by the owners and offline keys that this node knows; it obeys generation {obeyed}"
     )]
@@ -52,26 +56,26 @@ pub enum DirectiveFault {
         /// Generation of the authority that this node obeys.
         obeyed: u64,
     },
-    /// Of another chain.
+    /// The directive belongs to another chain.
     #[error("it belongs to chain {0}")]
     Chain(u64),
-    /// Not signed by the authority.
+    /// The authority did not sign the directive.
     #[error("the authority did not sign it")]
     Signature,
-    /// Not above the last one.
+    /// The directive's number is not above that of the last accepted directive.
     #[error("its number {got} is not above {last}")]
     Number {
-        /// Its number.
+        /// The number of the refused directive.
         got: u64,
-        /// The last number.
+        /// The number of the last accepted directive.
         last: u64,
     },
-    /// So far above the last one that hardly any number is left.
+    /// The directive's number jumps so far ahead that it could use up the remaining numbers.
     #[error("its number {got} is more than {MAX_COUNTER_STEP} above {last}")]
     Jump {
-        /// Its number.
+        /// The number of the refused directive.
         got: u64,
-        /// The last number.
+        /// The number of the last accepted directive.
         last: u64,
     },
 }
@@ -87,37 +91,40 @@ impl From<serde_json::Error> for DirectiveFault {
 /// What a node keeps of the last directive that it accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct LastDirective {
-    /// Its number.
+    /// The directive's sequence number.
     pub number: u64,
-    /// The authority that signed it: no lower generation is obeyed any more.
+    /// The authority that signed the directive. The node obeys no lower generation after it.
     pub mandate: LastObeyedAuthority,
 }
 
 /// The node's data for checking a directive.
 #[derive(Clone, Debug)]
 pub struct DirectiveContext {
-    /// This node.
+    /// This node's key, to which a directive must be addressed.
     pub key: PublicKey,
-    /// The authority that it obeys.
+    /// The authority that this node obeys.
     pub authority: ObeyedAuthority,
     /// Number of the last accepted directive.
-    pub last: u64,
+    pub last_accepted_number: u64,
 }
 
 impl DirectiveContext {
-    /// Checks a directive. Returns what to keep of it.
+    /// Checks a directive's origin and number. Returns what the node must store about it.
     ///
     /// # Errors
     /// When the directive must not be executed.
     pub fn check(&self, directive: &SignedDirective) -> Result<LastDirective, DirectiveFault> {
         let mandate = self.check_origin(directive)?;
-        let (got, last) = (directive.sequence_number, self.last);
+
+        let got = directive.sequence_number;
+        let last = self.last_accepted_number;
         if got <= last {
             return Err(DirectiveFault::Number { got, last });
         }
         if got - last > MAX_COUNTER_STEP {
             return Err(DirectiveFault::Jump { got, last });
         }
+
         Ok(LastDirective {
             number: got,
             mandate,
@@ -128,7 +135,7 @@ impl DirectiveContext {
     /// its number. Returns the mandate to keep.
     ///
     /// # Errors
-    /// When it did not.
+    /// When the directive is for another node or chain, or no obeyed authority signed it.
     pub fn check_origin(
         &self,
         directive: &SignedDirective,
@@ -139,37 +146,42 @@ impl DirectiveContext {
         if self.authority.chain().id.0 != directive.chain_id {
             return Err(DirectiveFault::Chain(directive.chain_id));
         }
+
         let obeyed = self.authority.generation();
-        let ahead = || {
-            Some((
-                self.authority.appointed_ahead(directive)?,
-                *self.authority.watch().borrow(),
-            ))
+
+        // An authority appointed by owners that this node has not synced yet may only name peers,
+        // so the node keeps its current mandate.
+        let authority_of_unsynced_owners = || {
+            let authority = self.authority.appointed_by_unsynced_owners(directive)?;
+            let current_mandate = *self.authority.watch().borrow();
+            Some((authority, current_mandate))
         };
-        let found = self
+        let (authority, mandate) = self
             .authority
-            .mandated(directive.appointment.as_deref())
-            .or_else(ahead);
-        let (authority, mandate) = found.ok_or(DirectiveFault::Replaced { obeyed })?;
-        match directive.verify(&authority.key) {
-            true => Ok(mandate),
-            false => Err(DirectiveFault::Signature),
+            .appointed_with_mandate(directive.appointment.as_deref())
+            .or_else(authority_of_unsynced_owners)
+            .ok_or(DirectiveFault::Replaced { obeyed })?;
+
+        if directive.verify(&authority.key) {
+            Ok(mandate)
+        } else {
+            Err(DirectiveFault::Signature)
         }
     }
 }
 
-/// Why the reader ended.
+/// Why the task that reads the control stream failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
-    /// The number could not be made durable: fatal.
+    /// A directive's number could not be made durable, which is fatal.
     #[error("the number of a directive could not be stored: {0}")]
     Store(#[from] io::Error),
 }
 
 /// Keeps the control stream open until `shutdown`, and passes valid directives to `directives`.
 ///
-/// `persist` makes number and generation durable before their directive is passed on. When `directives` is closed
-/// the reader ends as well.
+/// `persist` makes a directive's number and generation durable before the directive is passed on.
+/// The function also returns when `directives` is closed.
 ///
 /// # Errors
 /// Only when `persist` fails: that is fatal.
@@ -190,10 +202,13 @@ pub async fn run(
             }
         };
         match outcome {
-            Ended::NobodyListens => return Ok(()),
-            Ended::Switched => continue,
-            Ended::Stream(why) => tracing::debug!(%why, "control stream closed, opened again"),
+            ReadOutcome::ReceiverClosed => return Ok(()),
+            ReadOutcome::ReopenAtOnce => continue,
+            ReadOutcome::StreamEnded(why) => {
+                tracing::debug!(%why, "control stream closed, opened again");
+            }
         }
+
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return Ok(()),
@@ -202,11 +217,15 @@ pub async fn run(
     }
 }
 
-enum Ended {
-    Stream(StreamEnd),
-    /// Other calls reached another replica, or the node has come to obey this registry and needs its directives again.
-    Switched,
-    NobodyListens,
+/// Why [`read_stream`] returned.
+enum ReadOutcome {
+    /// The stream ended or could not be opened. The next attempt follows a back-off.
+    StreamEnded(StreamEnd),
+    /// Other calls have reached another replica, or the node has started to obey this registry and
+    /// needs its directives again.
+    ReopenAtOnce,
+    /// The receiver of the directives was dropped.
+    ReceiverClosed,
 }
 
 /// Why a control stream is over.
@@ -223,58 +242,65 @@ enum StreamEnd {
     Unreadable(#[from] LinesCodecError),
 }
 
+/// Opens one control stream, and passes its valid directives on until there is a reason to stop.
 async fn read_stream(
     client: &RegistryClient,
     context: &mut DirectiveContext,
     persist: &mut (impl FnMut(LastDirective) -> io::Result<()> + Send),
     directives: &mpsc::Sender<SignedDirective>,
     backoff: &mut Backoff,
-) -> Result<Ended, ControlError> {
-    let (url, response) = match client.open_control(context.last).await {
+) -> Result<ReadOutcome, ControlError> {
+    let (url, response) = match client.open_control(context.last_accepted_number).await {
         Ok(opened) => opened,
         Err(error @ CallError::Refused(_)) => {
             tracing::warn!(%error, "no control stream; retrying");
-            return Ok(Ended::Stream(error.into()));
+            return Ok(ReadOutcome::StreamEnded(error.into()));
         }
-        Err(error) => return Ok(Ended::Stream(error.into())),
+        Err(error) => return Ok(ReadOutcome::StreamEnded(error.into())),
     };
     let bytes = response.bytes_stream().map_err(io::Error::other);
     let mut lines = lines(StreamReader::new(bytes));
-    // A directive that was refused for its authority, which a node that is behind cannot verify.
-    let mut unobeyed: Option<SignedDirective> = None;
+
+    // The last directive that was refused because of its authority. A node that is behind cannot
+    // verify a new authority yet, and reopens the stream once it can.
+    let mut refused_directive: Option<SignedDirective> = None;
     loop {
-        let appointment = unobeyed
+        let appointment = refused_directive
             .as_ref()
             .and_then(|directive| directive.appointment.as_deref());
         let next = tokio::select! {
             biased;
-            next = tokio::time::timeout(STREAM_SILENCE, lines.next()) => next,
-            () = client.switched_from(&url) => return Ok(Ended::Switched),
-            () = context.authority.comes_to_obey(appointment), if unobeyed.is_some() => return Ok(Ended::Switched),
+            next = tokio::time::timeout(STREAM_IDLE_TIMEOUT, lines.next()) => next,
+            () = client.switched_from(&url) => return Ok(ReadOutcome::ReopenAtOnce),
+            () = context.authority.wait_until_obeyed(appointment), if refused_directive.is_some() => {
+                return Ok(ReadOutcome::ReopenAtOnce);
+            }
         };
         let line = match next {
-            Err(_) => return Ok(Ended::Stream(StreamEnd::Silent)),
-            Ok(None) => return Ok(Ended::Stream(StreamEnd::Closed)),
-            Ok(Some(Err(error))) => return Ok(Ended::Stream(error.into())),
+            Err(_) => return Ok(ReadOutcome::StreamEnded(StreamEnd::Silent)),
+            Ok(None) => return Ok(ReadOutcome::StreamEnded(StreamEnd::Closed)),
+            Ok(Some(Err(error))) => return Ok(ReadOutcome::StreamEnded(error.into())),
             Ok(Some(Ok(line))) => line,
         };
         backoff.reset();
+
         // An empty line keeps the connection alive.
         if line.is_empty() {
             continue;
         }
-        match judge(context, &line) {
+
+        match decode_and_check(context, &line) {
             Ok((directive, last)) => {
                 persist(last)?;
-                context.last = last.number;
+                context.last_accepted_number = last.number;
                 context.authority.accept(last.mandate);
                 if directives.send(directive).await.is_err() {
-                    return Ok(Ended::NobodyListens);
+                    return Ok(ReadOutcome::ReceiverClosed);
                 }
             }
             Err(error) => {
                 if matches!(error, DirectiveFault::Replaced { .. }) {
-                    unobeyed = json::from_slice(line.as_bytes()).ok();
+                    refused_directive = json::from_slice(line.as_bytes()).ok();
                 }
                 tracing::warn!(%error, "rejected a directive from the registry: {error}");
             }
@@ -282,12 +308,12 @@ async fn read_stream(
     }
 }
 
-/// Splits a stream into lines; one that is too long is an error, before it is in memory as a whole.
+/// Splits a stream into lines. An overlong line causes an error before all of it is in memory.
 fn lines<R: AsyncRead>(stream: R) -> FramedRead<R, LinesCodec> {
     FramedRead::new(stream, LinesCodec::new_with_max_length(MAX_LINE_BYTES))
 }
 
-fn judge(
+fn decode_and_check(
     context: &DirectiveContext,
     line: &str,
 ) -> Result<(SignedDirective, LastDirective), DirectiveFault> {
@@ -330,7 +356,7 @@ mod tests {
         DirectiveContext {
             key,
             authority,
-            last,
+            last_accepted_number: last,
         }
     }
 
@@ -376,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn the_authority_that_the_offline_keys_replaced_is_obeyed_no_more() {
+    fn an_authority_replaced_by_the_offline_keys_is_rejected() {
         let (first, second) = (KeyPair::from_seed(&[1; 32]), KeyPair::from_seed(&[2; 32]));
         let me = PublicKey([2; 32]);
         let appoint = |generation, holders: &[u8]| {

@@ -27,7 +27,8 @@ enum DirectiveRefusal {
     /// Consensus refuses the directive.
     #[error(transparent)]
     Directive(#[from] DirectiveError),
-    /// The registry's current start was refused. It may introduce itself again.
+    /// The node has refused the registry's current start (its current run on its store). The
+    /// registry may introduce itself again.
     #[error("rejected this registry start: {0}")]
     Registry(DirectiveError),
 }
@@ -43,66 +44,78 @@ impl DirectiveRefusal {
 }
 
 /// Executes directives whose signature and number were checked.
-pub(super) struct Servant {
+pub(super) struct DirectiveExecutor {
     pub(super) client: RegistryClient,
     pub(super) authority: ObeyedAuthority,
     pub(super) node: Arc<Node>,
     pub(super) peers: Arc<PeerList>,
-    pub(super) prompt: Arc<Notify>,
+    /// Requests a heartbeat ahead of schedule.
+    pub(super) heartbeat_trigger: Arc<Notify>,
     pub(super) shutdown: CancellationToken,
-    /// Why the registry's current start is refused.
-    pub(super) refused: Option<DirectiveError>,
+    /// Why this node refused the registry's current start, if it did.
+    pub(super) registry_start_refusal: Option<DirectiveError>,
 }
 
-impl Servant {
+impl DirectiveExecutor {
     /// Executes directives one after the other as they arrive.
-    pub(super) async fn obey(
+    pub(super) async fn run(
         mut self,
-        mut orders: mpsc::Receiver<SignedDirective>,
+        mut directives: mpsc::Receiver<SignedDirective>,
     ) -> anyhow::Result<()> {
-        while let Some(signed) = orders.recv().await {
+        while let Some(signed) = directives.recv().await {
             let number = signed.sequence_number;
-            // A record of another authority may have become final while the directive waited.
+
+            // Check the authority again, because an epoch record of another authority may have
+            // become final while the directive was queued.
             let appointment = signed.appointment.as_deref();
-            if self.authority.appointed(appointment).is_none()
-                && self.authority.appointed_ahead(&signed).is_none()
-            {
+            let is_authority_replaced = self.authority.appointed(appointment).is_none()
+                && self
+                    .authority
+                    .appointed_by_unsynced_owners(&signed)
+                    .is_none();
+            if is_authority_replaced {
                 tracing::warn!(number, "rejected a directive from a replaced authority");
                 continue;
             }
-            let introduced = matches!(signed.directive, Directive::Meet { .. });
-            let reason = match &signed.directive {
+
+            let is_introduction = matches!(signed.directive, Directive::Meet { .. });
+            let is_peer_or_bar_list = matches!(
+                signed.directive,
+                Directive::Peers { .. } | Directive::Bar { .. }
+            );
+            let stop_reason = match &signed.directive {
                 Directive::Stop { reason } => Some(*reason),
                 _ => None,
             };
-            let (outcome, recovery) = match refusal(self.refused.as_ref(), &signed.directive) {
+
+            let start_refusal = self.registry_start_refusal.as_ref();
+            let (outcome, recovery) = match refusal(start_refusal, &signed.directive) {
                 Some(why) => {
-                    // Its store may be an older copy, from before a key was revoked. After a take-over the list
-                    // is sent again.
+                    // Take only addresses from a refused registry, and admit no keys: its store may
+                    // be a copy from before a key was revoked. After a takeover, the registry sends
+                    // the list again.
                     if let Directive::Peers { peers } = &signed.directive {
                         self.peers.hint(peers);
                     }
                     (Err(why), None)
                 }
-                None if matches!(
-                    signed.directive,
-                    Directive::Peers { .. } | Directive::Bar { .. }
-                ) =>
-                {
-                    // Votes do not wait for the disk.
+                None if is_peer_or_bar_list => {
+                    // Let other tasks leave this thread, so that votes do not wait for the disk.
                     let admitted = block_in_place(|| self.peers.admit(&signed));
                     admitted.context("the list of registered nodes could not be stored")?;
                     (Ok(()), None)
                 }
                 None => self.carry_out(signed.directive).await,
             };
-            if introduced {
-                self.refused = match &outcome {
+
+            if is_introduction {
+                self.registry_start_refusal = match &outcome {
                     Err(DirectiveRefusal::Directive(why)) => Some(why.clone()),
                     _ => None,
                 };
             }
-            let stop = reason.filter(|_| outcome.is_ok());
+            let accepted_stop_reason = stop_reason.filter(|_| outcome.is_ok());
+
             let answer = ControlAnswer {
                 node_id: self.node.label(),
                 directive_number: number,
@@ -112,7 +125,8 @@ impl Servant {
             if let Err(error) = self.client.answer(&answer).await {
                 tracing::debug!(%error, "a directive was not answered");
             }
-            if let Some(reason) = stop {
+
+            if let Some(reason) = accepted_stop_reason {
                 tracing::info!(%reason, "the registry ordered this node to stop");
                 self.shutdown.cancel();
             }
@@ -125,13 +139,14 @@ impl Servant {
         &self,
         directive: Directive,
     ) -> (Result<(), DirectiveRefusal>, Option<Box<RecoveryAnswer>>) {
-        if let Some(epoch) = in_force(&directive) {
+        if let Some(epoch) = epoch_in_force(&directive) {
             self.node.trust.note_signed_epoch(epoch);
         }
+
         match directive {
-            // Lists of peers were applied before.
+            // The caller applies these lists itself.
             Directive::Peers { .. } | Directive::Bar { .. } => {}
-            Directive::Probe => self.prompt.notify_one(),
+            Directive::Probe => self.heartbeat_trigger.notify_one(),
             Directive::KeepHistory => self.node.history.request(HistoryRequest::Keep),
             Directive::Prune {
                 below,
@@ -166,9 +181,7 @@ impl Servant {
         }
         (Ok(()), None)
     }
-}
 
-impl Servant {
     /// Returns the record that succeeded an epoch on this node's chain.
     async fn successor(&self, epoch: Epoch) -> Option<SignedRecord> {
         let chain = self.node.chain.clone();
@@ -186,9 +199,9 @@ impl Servant {
     }
 }
 
-/// Returns the epoch that was in force when the authority signed the directive, where that follows from it. A planned record may
-/// never take force.
-fn in_force(directive: &Directive) -> Option<Epoch> {
+/// Returns the epoch that was in force when the authority signed `directive`, if the directive
+/// reveals it. A planned record does not, because it may never take force.
+fn epoch_in_force(directive: &Directive) -> Option<Epoch> {
     match directive {
         Directive::Successor { epoch } => Some(*epoch),
         Directive::EpochRecord { record } if record.record.kind.takes_effect_between_blocks() => {
@@ -198,20 +211,23 @@ fn in_force(directive: &Directive) -> Option<Epoch> {
     }
 }
 
-/// Returns why a directive is refused, if the registry's current start was refused. It may introduce
-/// itself again.
-fn refusal(refused: Option<&DirectiveError>, directive: &Directive) -> Option<DirectiveRefusal> {
+/// Returns the refusal for `directive`, if this node has refused the registry's current start. Such
+/// a registry may still introduce itself again, and ask for the successor of an epoch.
+fn refusal(
+    start_refusal: Option<&DirectiveError>,
+    directive: &Directive,
+) -> Option<DirectiveRefusal> {
     match directive {
-        // An older store learns from the answers what it lacks.
+        // From these answers, a registry with an outdated store learns what it is missing.
         Directive::Meet { .. } | Directive::Successor { .. } => None,
-        _ => refused.cloned().map(DirectiveRefusal::Registry),
+        _ => start_refusal.cloned().map(DirectiveRefusal::Registry),
     }
 }
 
 /// Returns what the data directory keeps of the last accepted directive.
 ///
 /// # Errors
-/// When the record cannot be read: then this node does not know which authority it must not obey any more.
+/// When the record cannot be read. The node then cannot know which authorities have been replaced.
 pub(crate) fn last_directive(data: &DataDir) -> anyhow::Result<LastDirective> {
     let Some(bytes) = data.record(DIRECTIVE_RECORD)? else {
         return Ok(LastDirective::default());
@@ -234,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_stands_alone_was_in_force_when_it_was_sent() {
+    fn unplanned_records_and_successor_requests_reveal_the_epoch_in_force() {
         let authority = KeyPair::from_seed(&[9; 32]);
         let chain = ChainRef {
             id: ChainId(1),
@@ -262,7 +278,7 @@ mod tests {
             (Directive::Successor { epoch: Epoch(4) }, Some(Epoch(4))),
             (Directive::Probe, None),
         ] {
-            assert_eq!(in_force(&directive), expected, "{directive:?}");
+            assert_eq!(epoch_in_force(&directive), expected, "{directive:?}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Gets a genesis that has too many accounts for the answer to a registration: without them, or as a whole.
+//! Downloads a genesis that has too many accounts to fit in the answer to a registration, either
+//! as a summary without the accounts, or whole.
 
 use std::{path::Path, time::Duration};
 
@@ -12,7 +13,7 @@ use super::{Backoff, CallError, RegistryLink};
 /// The speed below which a download is given up.
 const MIN_SPEED: MinSpeed = MinSpeed::floor(Duration::from_secs(15));
 
-/// Why there is no genesis.
+/// Why the download of the genesis failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DownloadError {
     /// The registry does not answer, refuses, or stopped sending.
@@ -31,8 +32,8 @@ pub(crate) enum DownloadError {
     TooLong,
 }
 
-/// Whether a registry that is away or busy may answer the same call later.
-fn is_passing(error: &CallError) -> bool {
+/// Returns whether the registry is merely unreachable or busy, and may answer the same call later.
+fn is_transient(error: &CallError) -> bool {
     match error {
         CallError::Unreachable { .. } | CallError::Unavailable { .. } | CallError::Late => true,
         CallError::Refused(problem) => problem.status >= 500 || problem.status == 429,
@@ -41,13 +42,14 @@ fn is_passing(error: &CallError) -> bool {
 }
 
 impl RegistryLink {
-    /// Returns the genesis with this hash without its accounts; `None` when the registry has no such summary.
+    /// Returns the summary, without accounts, of the genesis with this hash. Returns `None` if the
+    /// registry has no such summary.
     pub(crate) async fn genesis_summary(&self, hash: Hash) -> Option<GenesisSummary> {
         let mut backoff = Backoff::new();
         let summary = loop {
             match self.client.genesis_summary().await {
                 Ok(summary) => break summary,
-                Err(error) if !is_passing(&error) => {
+                Err(error) if !is_transient(&error) => {
                     tracing::info!(%error, "the registry provides no genesis summary");
                     return None;
                 }
@@ -57,6 +59,7 @@ impl RegistryLink {
                 }
             }
         };
+
         match summary.check() {
             Ok(document) if document.hash() == hash => Some(summary),
             Ok(document) => {
@@ -70,7 +73,7 @@ impl RegistryLink {
         }
     }
 
-    /// Writes the registry's genesis to a file, in parts. Whether it is the right one shows when it is read.
+    /// Streams the registry's genesis to a file. It is verified only when the file is read.
     pub(crate) async fn download_genesis(&self, path: &Path) -> Result<(), DownloadError> {
         let received = ByteCounter::default();
         let transfer = self.write_genesis(path, &received);
@@ -85,26 +88,32 @@ impl RegistryLink {
         path: &Path,
         received: &ByteCounter,
     ) -> Result<(), DownloadError> {
-        let failed = |source| {
+        let file_error = |source| {
             let path = path.display().to_string();
             DownloadError::File { path, source }
         };
+
         let mut response = self.client.open("/genesis").await?;
-        let mut file = File::create(path).await.map_err(failed)?;
-        let mut left = MAX_DOCUMENT_BYTES;
+        let mut file = File::create(path).await.map_err(file_error)?;
+
+        let mut remaining_allowed_bytes = MAX_DOCUMENT_BYTES;
         loop {
-            let chunk = response.chunk().await;
-            let chunk = chunk.map_err(|error| CallError::Unreachable {
-                detail: error.to_string(),
-            })?;
+            let chunk = response
+                .chunk()
+                .await
+                .map_err(|error| CallError::Unreachable {
+                    detail: error.to_string(),
+                })?;
             let Some(chunk) = chunk else {
                 break;
             };
+
             received.add(chunk.len());
-            let rest = left.checked_sub(chunk.len() as u64);
-            left = rest.ok_or(DownloadError::TooLong)?;
-            file.write_all(&chunk).await.map_err(failed)?;
+            remaining_allowed_bytes = remaining_allowed_bytes
+                .checked_sub(chunk.len() as u64)
+                .ok_or(DownloadError::TooLong)?;
+            file.write_all(&chunk).await.map_err(file_error)?;
         }
-        file.flush().await.map_err(failed)
+        file.flush().await.map_err(file_error)
     }
 }

@@ -1,14 +1,15 @@
-//! Ends after which a node must stay down.
+//! Recognises the errors after which a node must not be restarted.
 
 use axolotl_common::registry_api::problem;
 
 use super::CallError;
 
-/// Whether a node that ended like this must not be started again: another process has its key, and of two that take turns
-/// each would count as the newer one.
+/// Returns whether a node that exited with `error` must not be restarted, because another process
+/// has its key. If the two processes restarted in turns, each would count as the newer one.
 pub fn is_final(error: &anyhow::Error) -> bool {
-    let mut causes = error.chain();
-    let refusal = causes.find_map(|cause| cause.downcast_ref::<CallError>());
+    let refusal = error
+        .chain()
+        .find_map(|cause| cause.downcast_ref::<CallError>());
     matches!(refusal, Some(CallError::Refused(why)) if why.type_uri == problem::OTHER_PROCESS)
 }
 
@@ -19,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_another_process_ends_a_node_for_good() {
+    fn only_a_key_used_by_another_process_forbids_a_restart() {
         let refused = |kind: &str| {
             let document = serde_json::json!({
                 "type": kind, "title": "", "status": 409, "detail": "", "code": "",

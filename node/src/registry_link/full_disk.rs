@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Time that a last heartbeat gets to reach the registry.
-const LAST_HEARTBEAT_TIME: Duration = Duration::from_millis(500);
+const LAST_HEARTBEAT_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Reports the exit to the registry, if the node has one. Writes nothing.
 pub(crate) async fn report_exit(config: &Config) {
@@ -41,5 +41,5 @@ async fn send_report(config: &Config, registry: &RegistrySettings) -> anyhow::Re
 pub(crate) async fn send_last_heartbeat(node: &Node) {
     node.resources.expire();
     node.prompt.notify_one();
-    tokio::time::sleep(LAST_HEARTBEAT_TIME).await;
+    tokio::time::sleep(LAST_HEARTBEAT_GRACE_PERIOD).await;
 }

@@ -1,7 +1,8 @@
 //! Keeps a node `starting` at the registry while it loads a large genesis.
 //!
-//! Heartbeats describe an open chain, so the node repeats its registration instead. It does so for a time proportional to the
-//! size of the genesis: a node that hangs falls silent, and is replaced like any other.
+//! A heartbeat needs an open chain, so the node repeats its registration instead. It does so only
+//! for a time proportional to the size of the genesis, so that a node that hangs falls silent and
+//! is replaced like any other.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -17,8 +18,8 @@ const SMALL_GENESIS_BYTES: u64 = 2 << 20;
 const SECONDS_PER_MIB: u64 = 10;
 
 impl RegistryLink {
-    /// Repeats the registration in the background until the guard is dropped. The largest of `files` gives the size of the
-    /// genesis, which grows during a download.
+    /// Repeats the registration in the background until the guard is dropped. The largest of
+    /// `files` gives the size of the genesis, which grows during a download.
     pub(crate) fn register_while_loading(
         &self,
         label: &NodeId,
@@ -26,7 +27,9 @@ impl RegistryLink {
         files: [PathBuf; 2],
     ) -> DropGuard {
         let request = self.request(Some(label.clone()), Some(genesis));
-        let (client, interval) = (self.client.clone(), self.settings.heartbeat_interval);
+        let client = self.client.clone();
+        let interval = self.settings.heartbeat_interval;
+
         let loaded = CancellationToken::new();
         let guard = loaded.clone().drop_guard();
         tokio::spawn(async move {
@@ -46,16 +49,18 @@ async fn keep_registering(
     files: &[PathBuf],
     interval: Duration,
 ) {
-    let started = Instant::now();
-    let mut bytes: u64 = 0;
+    let started_at = Instant::now();
+    let mut genesis_bytes: u64 = 0;
     loop {
         sleep(interval).await;
-        // A retried download truncates its file, which must not shorten the allowance.
-        bytes = bytes.max(largest_size(files));
-        if started.elapsed() >= allowance(bytes) {
+
+        // A retried download truncates its file, which must not shorten the allowed time.
+        genesis_bytes = genesis_bytes.max(largest_size(files));
+        if started_at.elapsed() >= allowed_loading_time(genesis_bytes) {
             continue;
         }
-        // The registration that follows the loading acts on refusals.
+
+        // Only log a refusal here. The node acts on it when it registers again after loading.
         if let Err(error) = client.register(request).await {
             tracing::warn!(%error, "registration failed while loading the genesis; retrying");
         }
@@ -63,12 +68,16 @@ async fn keep_registering(
 }
 
 fn largest_size(files: &[PathBuf]) -> u64 {
-    let found = files.iter().filter_map(|path| fs::metadata(path).ok());
-    found.map(|file| file.len()).max().unwrap_or_default()
+    files
+        .iter()
+        .filter_map(|path| fs::metadata(path).ok())
+        .map(|file| file.len())
+        .max()
+        .unwrap_or_default()
 }
 
 /// Returns for how long a node that loads a genesis of this size keeps registering.
-fn allowance(bytes: u64) -> Duration {
+fn allowed_loading_time(bytes: u64) -> Duration {
     if bytes <= SMALL_GENESIS_BYTES {
         return Duration::ZERO;
     }
@@ -88,7 +97,11 @@ mod tests {
             (100 << 20, 1_000),
         ];
         for (bytes, seconds) in table {
-            assert_eq!(allowance(bytes).as_secs(), seconds, "{bytes} bytes");
+            assert_eq!(
+                allowed_loading_time(bytes).as_secs(),
+                seconds,
+                "{bytes} bytes"
+            );
         }
     }
 }

@@ -1,16 +1,17 @@
 //! The node's side of the registry's HTTP contract.
 //!
-//! The registry is needed to join and to heal, never to order transactions: its silence stops no node that knows
-//! its chain; while the registry is unreachable the node only retries. Its messages stop a node in two cases
-//! only, each signed by the authority: a directive, and the refusal because another process has this node's key.
+//! A node needs the registry to join and to heal, but never to order transactions. While the
+//! registry is unreachable, a node that knows its chain keeps running and only retries. Only two
+//! messages from the registry can stop a node, and the authority signs both: a directive, and a
+//! refusal because another process has this node's key.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`authority`] | the authority that this node obeys |
 //! | [`client`] | signs and sends single calls |
 //! | [`registration`] | genesis and label for a node that starts |
-//! | [`drain`] | asks the registry to take this node out |
-//! | [`download`] | the genesis, where it has many accounts |
+//! | [`drain`] | asks the registry to drain this node |
+//! | [`download`] | downloads a genesis that has many accounts |
 //! | [`loading`] | keeps the node registered while it loads such a genesis |
 //! | [`presence`] | keeps the node registered and its heartbeats going |
 //! | [`reports`] | contents of heartbeats, and immediate reports |

@@ -1,7 +1,8 @@
 //! What the registry says about this node's owner, and whether it answers at all.
 //!
-//! A member has no token of the registry. Its nodes sign their calls instead, so they read the
-//! status for it. Nothing here affects consensus: a registry that lies can only mislead an operator.
+//! A consortium member has no token for the registry. Its nodes sign their calls instead, so they
+//! read the status on its behalf. Nothing here affects consensus: a registry that lies can only
+//! mislead an operator.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use super::{RegistryClient, RegistryLink};
 
 /// Shortest interval between two readings of the status.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval grows by this with each seat. The registry then answers about four such calls a
+/// How much the interval grows with each seat. The registry then answers about four status calls a
 /// second, however many members there are.
 const INTERVAL_PER_SEAT: Duration = Duration::from_millis(500);
 
@@ -29,7 +30,7 @@ pub(crate) struct RegistryNews {
     pub(crate) failure: Option<String>,
 }
 
-/// Keeps the [`RegistryNews`]. Clones share them.
+/// Polls the registry's status and keeps the latest [`RegistryNews`], which clones share.
 #[derive(Clone)]
 pub(crate) struct RegistryOutlook {
     client: RegistryClient,
@@ -50,7 +51,8 @@ impl RegistryOutlook {
         let mut news = self.news.lock().clone();
         news.failure = self.client.presence_failure().or(news.failure);
 
-        // Without a view, nothing shows that a spare could take over, and no check may pass.
+        // Without a view, nothing shows that a spare could take over. Report a failure then, so
+        // that no check passes.
         if news.view.is_none() && self.has_owners() {
             let unanswered = || "the registry has not answered yet".to_owned();
             news.failure.get_or_insert_with(unanswered);
@@ -58,12 +60,13 @@ impl RegistryOutlook {
         news
     }
 
-    /// On a chain without owners, the operator of the nodes reads the registry directly.
+    /// Returns whether the chain has owners. If it has none, the status need not be polled, because
+    /// the operator of the nodes reads the registry directly.
     fn has_owners(&self) -> bool {
         self.chain.head().validators.ownership().is_some()
     }
 
-    /// Reads the registry's status, until it is dropped.
+    /// Polls the registry's status until the future is dropped.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         loop {
             if self.has_owners() {

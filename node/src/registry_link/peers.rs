@@ -1,11 +1,13 @@
 //! The nodes that the registry admitted, by the authority's signature, and unsigned hints of their
 //! addresses.
 //!
-//! A key is admitted by [`PeerList::admit`] only: by a list that the authority of the chain signed for this node.
-//! Each list is complete and has a higher number than the one before it, so a missing key is no longer admitted,
-//! and a replaced list never counts again. The newest one is kept in the data directory and counts after a
-//! restart until the registry sends a newer one: registered learners find each other while the registry is away,
-//! at the price that a key which was revoked meanwhile is still admitted.
+//! Only [`PeerList::admit`] admits keys, from a list that the chain's authority signed for this
+//! node. Each list is complete, so a key that is missing from it loses its admission. Each has a
+//! higher number than the one before, so a replaced list never counts again.
+//!
+//! The newest list is stored in the data directory, and applies after a restart until the registry
+//! sends a newer one. Registered learners thus find each other while the registry is down, at the
+//! price that a key which was revoked meanwhile is still admitted.
 //!
 //! Unsigned answers ([`PeerList::hint`]) only add addresses of keys that are admitted anyway.
 
@@ -28,11 +30,11 @@ use tokio::sync::watch;
 use super::control::{DirectiveContext, DirectiveFault};
 
 /// Name of the small record with the newest signed list.
-const RECORD: &str = "peers";
-/// The same for the list of barred keys.
+const PEERS_RECORD: &str = "peers";
+/// Name of the small record with the newest signed list of barred keys.
 const BARS_RECORD: &str = "bars";
-/// Unsigned addresses that count for one key. A node has one or two; a forged answer must not crowd out the others
-/// of the eight that libp2p dials at a time.
+/// The most unsigned addresses that are used for one key. A node has one or two. libp2p dials eight
+/// addresses at a time, and a forged answer must not crowd out the key's other addresses.
 const MAX_HINTED_ADDRESSES: usize = 2;
 
 /// Keys with their addresses, best first.
@@ -47,13 +49,13 @@ pub(crate) struct Registered {
     pub(crate) hints: Addresses,
     /// Keys that the registry has barred.
     pub(crate) barred: BTreeSet<PublicKey>,
-    /// Nodes whose state sync comes first. Unsigned, like the hints.
+    /// Joining nodes, whose state sync is served first. This list is unsigned, like the hints.
     pub(crate) joining: BTreeSet<PublicKey>,
 }
 
 /// Why the stored list is not used.
 #[derive(Debug, thiserror::Error)]
-enum KeptError {
+enum StoredListError {
     #[error(transparent)]
     File(#[from] DataDirError),
     #[error(transparent)]
@@ -67,11 +69,11 @@ pub(crate) struct PeerList {
 }
 
 impl PeerList {
-    /// Starts with the stored list. `origin` determines whose list is valid. Without `origin`, as when no
-    /// registry is set, the stored list is ignored, because nothing would ever replace it.
+    /// Loads the stored lists, and verifies them against `origin`. Without `origin`, as when no
+    /// registry is configured, they are ignored, because nothing would ever replace them.
     pub(crate) fn open(data: Arc<DataDir>, origin: Option<&DirectiveContext>) -> Self {
-        let kept = |record| match origin.map(|origin| kept(&data, record, origin)) {
-            Some(Ok(kept)) => kept,
+        let load = |record| match origin.map(|origin| read_stored_list(&data, record, origin)) {
+            Some(Ok(list)) => list,
             None => None,
             Some(Err(error)) => {
                 tracing::warn!(
@@ -81,12 +83,13 @@ impl PeerList {
                 None
             }
         };
+
         let registered = Registered {
-            barred: kept(BARS_RECORD)
-                .map(|signed| barred(&signed))
+            barred: load(BARS_RECORD)
+                .map(|signed| barred_keys(&signed))
                 .unwrap_or_default(),
-            admitted: kept(RECORD)
-                .map(|signed| admitted(&signed))
+            admitted: load(PEERS_RECORD)
+                .map(|signed| admitted_peers(&signed))
                 .unwrap_or_default(),
             hints: Addresses::new(),
             joining: BTreeSet::new(),
@@ -102,25 +105,28 @@ impl PeerList {
         self.registered.subscribe()
     }
 
-    /// Replaces the list of peers or bars by one whose signature and number were checked; the new list is durable
-    /// before it takes effect. Other directives change nothing.
+    /// Replaces the list of peers or of barred keys with the list in `signed`, whose signature and
+    /// number the caller has checked. The new list is made durable before it takes effect. Other
+    /// directives change nothing.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// When the list cannot be written.
     pub(crate) fn admit(&self, signed: &SignedDirective) -> Result<(), DataDirError> {
         let mut next = self.registered.borrow().clone();
         let record = match signed.directive {
             Directive::Peers { .. } => {
-                next.admitted = admitted(signed);
-                RECORD
+                next.admitted = admitted_peers(signed);
+                PEERS_RECORD
             }
             Directive::Bar { .. } => {
-                next.barred = barred(signed);
+                next.barred = barred_keys(signed);
                 BARS_RECORD
             }
             _ => return Ok(()),
         };
-        // Each new stream begins with the lists: the same one is not written again, unless another authority signed it.
+
+        // The registry repeats the lists at the start of each control stream. Do not write an
+        // unchanged list again, unless another authority signed it.
         let signer = signed.appointment.as_deref().map(Appointment::authority);
         let stored = self
             .data
@@ -134,15 +140,17 @@ impl PeerList {
         if *self.registered.borrow() == next && is_same_signer {
             return Ok(());
         }
+
         let json = serde_json::to_vec(signed).expect("it was read from JSON");
         self.data.write_record(record, &json)?;
         self.registered.send_modify(|registered| {
-            (registered.admitted, registered.barred) = (next.admitted, next.barred);
+            registered.admitted = next.admitted;
+            registered.barred = next.barred;
         });
         Ok(())
     }
 
-    /// Replaces the nodes whose state sync comes first.
+    /// Replaces the set of joining nodes, whose state sync is served first.
     pub(crate) fn note_joining(&self, keys: &[PublicKey]) {
         let joining: BTreeSet<_> = keys.iter().take(MAX_LISTED_PEERS).copied().collect();
         self.registered.send_if_modified(|registered| {
@@ -153,17 +161,18 @@ impl PeerList {
     }
 
     /// Replaces the unsigned addresses.
-    pub(crate) fn hint(&self, found: &[PeerEntry]) {
+    pub(crate) fn hint(&self, entries: &[PeerEntry]) {
         let mut hints = Addresses::new();
-        for entry in found.iter().take(MAX_LISTED_PEERS) {
+        for entry in entries.iter().take(MAX_LISTED_PEERS) {
             let key = entry.public_key;
-            let addresses: Vec<String> = short(entry)
+            let addresses: Vec<String> = addresses_within_size_limit(entry)
                 .filter(|address| is_address_of(&key, address))
                 .take(MAX_HINTED_ADDRESSES)
                 .cloned()
                 .collect();
             hints.entry(key).or_insert(addresses);
         }
+
         self.registered.send_if_modified(|registered| {
             let changed = registered.hints != hints;
             registered.hints = hints;
@@ -173,11 +182,11 @@ impl PeerList {
 }
 
 /// Returns the stored list, if there is one and the authority signed it for this node.
-fn kept(
+fn read_stored_list(
     data: &DataDir,
     record: &str,
     origin: &DirectiveContext,
-) -> Result<Option<SignedDirective>, KeptError> {
+) -> Result<Option<SignedDirective>, StoredListError> {
     let Some(bytes) = data.record(record)? else {
         return Ok(None);
     };
@@ -186,8 +195,8 @@ fn kept(
     Ok(Some(signed))
 }
 
-/// The nodes of a signed list, cut to its bounds.
-fn admitted(signed: &SignedDirective) -> Addresses {
+/// Returns the nodes of a signed list, truncated to the limits on nodes and addresses.
+fn admitted_peers(signed: &SignedDirective) -> Addresses {
     let Directive::Peers { peers } = &signed.directive else {
         return Addresses::new();
     };
@@ -198,25 +207,30 @@ fn admitted(signed: &SignedDirective) -> Addresses {
             "the registry's list of nodes is too long; ignoring the rest"
         );
     }
+
     let mut admitted = Addresses::new();
     for entry in peers.iter().take(MAX_LISTED_PEERS) {
-        let addresses = short(entry).take(MAX_PEER_ADDRESSES).cloned().collect();
+        let addresses = addresses_within_size_limit(entry)
+            .take(MAX_PEER_ADDRESSES)
+            .cloned()
+            .collect();
         admitted.entry(entry.public_key).or_insert(addresses);
     }
     admitted
 }
 
-fn barred(signed: &SignedDirective) -> BTreeSet<PublicKey> {
+fn barred_keys(signed: &SignedDirective) -> BTreeSet<PublicKey> {
     match &signed.directive {
         Directive::Bar { keys } => keys.iter().take(MAX_LISTED_PEERS).copied().collect(),
         _ => BTreeSet::new(),
     }
 }
 
-/// Addresses that are not too long.
-fn short(entry: &PeerEntry) -> impl Iterator<Item = &String> {
-    let addresses = entry.multiaddrs.iter();
-    addresses.filter(|address| address.len() <= MAX_PEER_ADDRESS_BYTES)
+fn addresses_within_size_limit(entry: &PeerEntry) -> impl Iterator<Item = &String> {
+    entry
+        .multiaddrs
+        .iter()
+        .filter(|address| address.len() <= MAX_PEER_ADDRESS_BYTES)
 }
 
 #[cfg(test)]

@@ -24,16 +24,18 @@ use super::{CallError, ObeyedAuthority, RegistryClient};
 const BACKOFF_FIRST: Duration = Duration::from_millis(200);
 /// Longest back-off; it doubles up to this.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// Longest back-off where the registry has replicas: an election takes seconds, and a longer pause would add to each failover.
+/// Longest back-off if the registry has replicas. An election takes seconds, and a longer pause
+/// would prolong each failover.
 const BACKOFF_MAX_WITH_REPLICAS: Duration = Duration::from_secs(1);
 /// Interval of registrations while the genesis forms.
-const FORMING_INTERVAL: Duration = Duration::from_millis(500);
-/// A rebuilt machine may be back before its earlier key counts as failed, which takes up to 25 s by default.
-const LABEL_TIMEOUT: Duration = Duration::from_secs(30);
+const GENESIS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a node retries while another key has its label. A rebuilt machine may be back before
+/// its earlier key counts as failed, which takes up to 25 s by default.
+const LABEL_TAKEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval of retries after a permanent refusal.
-const REFUSED_INTERVAL: Duration = Duration::from_secs(30);
-/// Time after which a process gives up when another one has its key. A dead process counts as alive for 10 s at
-/// most, and only while its connection was not seen to end.
+const REFUSED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a process retries while another process has its key. The registry counts a dead process
+/// as alive for at most 10 s, and only if it has not seen the connection close.
 const OTHER_PROCESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest pause between heartbeats, whatever the registry asks for and however often something
 /// changes.
@@ -41,12 +43,12 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest pause between heartbeats, whatever the registry asks for.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Delays between attempts: they double up to a limit, and half of each is random, so that nodes do not all
-/// come back at once.
+/// Delays between attempts. They double up to a limit, and half of each is random, so that the
+/// nodes do not all retry at once.
 #[derive(Debug)]
 pub struct Backoff {
     delays: ExponentialBackoff,
-    max: Duration,
+    max_delay: Duration,
 }
 
 impl Backoff {
@@ -57,31 +59,33 @@ impl Backoff {
 
     /// Creates the back-off for calls that must resume soon after a failover.
     pub(super) fn of(client: &RegistryClient) -> Self {
-        match client.urls().is_list() {
-            true => Self::up_to(BACKOFF_MAX_WITH_REPLICAS),
-            false => Self::new(),
+        let has_replicas = client.urls().is_list();
+        if has_replicas {
+            Self::up_to(BACKOFF_MAX_WITH_REPLICAS)
+        } else {
+            Self::new()
         }
     }
 
-    fn up_to(max: Duration) -> Self {
-        // The library adds up to as much again to each delay.
+    fn up_to(max_delay: Duration) -> Self {
+        // Halve both limits, because the library's jitter can double each delay.
         let delays = ExponentialBuilder::new()
             .with_min_delay(BACKOFF_FIRST / 2)
-            .with_max_delay(max / 2)
+            .with_max_delay(max_delay / 2)
             .without_max_times()
             .with_jitter()
             .build();
-        Self { delays, max }
+        Self { delays, max_delay }
     }
 
     /// Returns the delay before the next attempt.
     pub fn next_delay(&mut self) -> Duration {
-        self.delays.next().unwrap_or(self.max)
+        self.delays.next().unwrap_or(self.max_delay)
     }
 
     /// Resets the back-off after a success.
     pub fn reset(&mut self) {
-        *self = Self::up_to(self.max);
+        *self = Self::up_to(self.max_delay);
     }
 }
 
@@ -102,8 +106,8 @@ pub struct RegisterOutcome {
 
 /// Registers again and again until the genesis is known.
 ///
-/// `progress` receives a text about the reason for waiting, without consecutive repetitions. `None`
-/// when `shutdown` came first.
+/// Calls `progress` with the reason for waiting whenever that reason changes. Returns `None` if
+/// `shutdown` comes first.
 ///
 /// # Errors
 /// A permanent refusal.
@@ -115,42 +119,49 @@ pub async fn register_until_genesis(
 ) -> Result<Option<RegisterOutcome>, CallError> {
     let mut backoff = Backoff::of(client);
     let mut last_text = String::new();
-    let mut taken_since = None;
+    let mut label_taken_since = None;
     loop {
         let answer = tokio::select! {
             biased;
             () = shutdown.cancelled() => return Ok(None),
             answer = client.register(&request) => answer,
         };
+
         let (text, pause) = match answer {
             Ok(response) => {
                 backoff.reset();
-                // The label is the node's from now on.
+
+                // Keep the assigned label for all further registrations.
                 request.node_id = Some(response.node_id.clone());
+
                 if let Some(value) = &response.genesis {
-                    let read = match response.genesis_hash {
+                    let parsed = match response.genesis_hash {
                         None => GenesisDocument::from_value(value.clone()),
                         Some(hash) => GenesisDocument::without_alloc(value.clone(), hash),
                     };
-                    let genesis = read.map_err(|e| CallError::unreadable(&e))?;
+                    let genesis = parsed.map_err(|e| CallError::unreadable(&e))?;
                     return Ok(Some(RegisterOutcome { response, genesis }));
                 }
+
                 let text = format!("{}: {}", response.node_id, response.message);
-                (text, FORMING_INTERVAL)
+                (text, GENESIS_POLL_INTERVAL)
             }
             Err(error)
                 if error.label_taken()
-                    && taken_since.get_or_insert_with(Instant::now).elapsed() < LABEL_TIMEOUT =>
+                    && label_taken_since.get_or_insert_with(Instant::now).elapsed()
+                        < LABEL_TAKEN_TIMEOUT =>
             {
                 (error.to_string(), backoff.next_delay())
             }
             Err(error) if !error.retryable() => return Err(error),
             Err(error) => (error.to_string(), backoff.next_delay()),
         };
+
         if text != last_text {
             progress(&text);
             last_text = text;
         }
+
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return Ok(None),
@@ -161,28 +172,32 @@ pub async fn register_until_genesis(
 
 /// How long a starting validator waits for a registry that does not accept it.
 const REGISTRY_START_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for a registry that is reading its archive.
+/// How long a starting validator waits for a registry that is reading its archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval at which it asks meanwhile.
-const CERTIFICATE_INTERVAL: Duration = Duration::from_millis(300);
+/// Interval at which a waiting validator asks the registry again for the highest certificate.
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A node may act under its key.
+/// Permission for a starting node to act under its key, with what the registry sent along.
 #[derive(Debug, Default)]
 pub struct Clearance {
     /// The registry's proofs of the frontier, if it has answered.
     pub proofs: FrontierProofs,
-    /// Whether the authority holds this validator as an old copy.
+    /// Whether the authority has ordered this validator not to vote, because its disk may be an old
+    /// copy.
     pub is_held: bool,
 }
 
-/// Registers until no other process has this node's key, before the node does anything in its name.
+/// Registers until no other process has this node's key. Call this before the node does anything
+/// under that key.
 ///
-/// `progress` receives a text about the reason for waiting. Returns `None` when `shutdown` came first. Only a
-/// refusal signed by the authority starts the wait, no other answer and no silence: a node that knows its
-/// chain needs no registry. After such a refusal, only an accepted registration ends the wait.
+/// Only a refusal signed by the authority starts the wait. Other answers and silence do not,
+/// because a node that knows its chain needs no registry. After such a refusal, only an accepted
+/// registration ends the wait. `progress` receives each of these refusals. Returns `None` if
+/// `shutdown` comes first.
 ///
-/// A validator also waits a few seconds for the highest certificate, since the registry may be starting with the same machine.
-/// A node that is refused for any other reason asks for the proofs separately.
+/// A validator also waits a few seconds for the highest certificate, because the registry may be
+/// starting on the same machine. A node that is refused for any other reason asks for the proofs of
+/// the frontier separately.
 ///
 /// # Errors
 /// The refusal, after [`OTHER_PROCESS_TIMEOUT`].
@@ -195,25 +210,29 @@ pub async fn register_until_alone(
     shutdown: &CancellationToken,
 ) -> Result<Option<Clearance>, CallError> {
     let mut backoff = Backoff::new();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut refusal = None::<CallError>;
     let mut clearance = Clearance::default();
 
-    let clearance_of =
-        |proofs: FrontierProofs, certificate, hold: Option<Box<SignedStopOrNoVoteOrder>>| {
-            let is_held = is_validator
-                && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold));
-            Clearance {
-                proofs: proofs.with_highest(certificate),
-                is_held,
-            }
-        };
+    let clearance_of = |proofs: FrontierProofs,
+                        certificate,
+                        hold: Option<Box<SignedStopOrNoVoteOrder>>| {
+        let is_held = is_validator
+            && hold
+                .is_some_and(|hold| authority.has_signed_hold(client.public_key(), request, &hold));
+        Clearance {
+            proofs: proofs.with_highest(certificate),
+            is_held,
+        }
+    };
 
     loop {
         let Some(answer) = shutdown.run_until_cancelled(client.register(request)).await else {
             return Ok(None);
         };
-        let mut limit = Duration::ZERO;
+
+        // How long after its start a validator keeps asking for a better answer than this one.
+        let mut max_wait = Duration::ZERO;
         match answer {
             Ok(response) => {
                 refusal = None;
@@ -223,15 +242,15 @@ pub async fn register_until_alone(
                     response.order_not_to_vote,
                 );
                 if response.is_registry_reading_backup {
-                    limit = ARCHIVE_TIMEOUT;
+                    max_wait = ARCHIVE_TIMEOUT;
                 }
             }
-            Err(error) if authority.refuses(client.public_key(), request, &error) => {
+            Err(error) if authority.has_signed_refusal(client.public_key(), request, &error) => {
                 progress(&error);
                 refusal = Some(error);
             }
             Err(error) => {
-                limit = REGISTRY_START_TIMEOUT;
+                max_wait = REGISTRY_START_TIMEOUT;
 
                 let question = FrontierRequest {
                     epoch: request.epoch.unwrap_or_default(),
@@ -245,15 +264,18 @@ pub async fn register_until_alone(
                         frontier.order_not_to_vote,
                     );
                     if frontier.is_registry_reading_backup {
-                        limit = ARCHIVE_TIMEOUT;
+                        max_wait = ARCHIVE_TIMEOUT;
                     }
                 }
             }
         }
+
         let pause = match &refusal {
-            None if is_validator && begun.elapsed() < limit => CERTIFICATE_INTERVAL,
+            None if is_validator && started_at.elapsed() < max_wait => CERTIFICATE_POLL_INTERVAL,
             None => return Ok(Some(clearance)),
-            Some(error) if begun.elapsed() >= OTHER_PROCESS_TIMEOUT => return Err(error.clone()),
+            Some(error) if started_at.elapsed() >= OTHER_PROCESS_TIMEOUT => {
+                return Err(error.clone());
+            }
             Some(_) => backoff.next_delay(),
         };
         tokio::select! {
@@ -269,7 +291,7 @@ pub async fn register_until_alone(
 pub enum PresenceUpdate {
     /// The node is registered, for the first time or again.
     Registered(Box<RegisterResponse>),
-    /// The registry's newest epoch is above the node's: it missed a record.
+    /// The registry's newest epoch is above the node's, so the node has missed an epoch record.
     NewerEpoch(Epoch),
     /// The answer to a heartbeat.
     Answered(Box<HealthResponse>),
@@ -279,7 +301,7 @@ pub enum PresenceUpdate {
     Refused(CallError),
 }
 
-/// Keeps a node registered that knows its chain.
+/// Keeps a node registered and sends its heartbeats, once the node knows its chain.
 pub struct Presence<R, H> {
     /// Calls the registry.
     pub client: RegistryClient,
@@ -287,19 +309,20 @@ pub struct Presence<R, H> {
     pub authority: Option<ObeyedAuthority>,
     /// Creates the request of each registration.
     pub request: R,
-    /// Creates the heartbeat with this `seq`.
+    /// Creates the heartbeat with the given sequence number.
     pub heartbeat: H,
     /// Receives news from the registry. When the channel is full, an update is dropped: each one is
     /// only a hint.
     pub updates: mpsc::Sender<PresenceUpdate>,
-    /// Interval of heartbeats; `None`: as the registry asks.
+    /// Interval of heartbeats. If it is `None`, the registry chooses the interval.
     pub interval: Option<Duration>,
-    /// The node's label, as of the last registration: a registry that lost its store may choose another one.
+    /// The node's label, as of the last registration. A registry that has lost its store may assign
+    /// a different label.
     pub label: watch::Sender<NodeId>,
-    /// Asks for a heartbeat before its time: something changed that the registry acts on.
-    pub prompt: Arc<Notify>,
+    /// Requests a heartbeat ahead of schedule, after a change that the registry acts on.
+    pub heartbeat_trigger: Arc<Notify>,
     /// Set to true once the registry has accepted this process.
-    pub admitted: watch::Sender<bool>,
+    pub is_admitted: watch::Sender<bool>,
 }
 
 impl<R, H> Presence<R, H>
@@ -310,28 +333,30 @@ where
     /// Runs until `shutdown`. Failures are retried for ever: the node does not need the registry.
     ///
     /// # Errors
-    /// The refusal, when another process has had this node's key for [`OTHER_PROCESS_TIMEOUT`]: of two,
-    /// one must end. A validator under offline keys runs on, since a thief would take its seat (decision 16).
+    /// The refusal, once another process has had this node's key for [`OTHER_PROCESS_TIMEOUT`],
+    /// because one of the two must exit. A validator on a chain with offline keys or owners keeps
+    /// running, because a thief of the authority key could otherwise take its seat (see
+    /// `docs/decisions/0016-who-may-change-the-validators.md`).
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), CallError> {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
-            error = self.work() => Err(error),
+            error = self.stay_registered() => Err(error),
         }
     }
 
-    async fn work(&mut self) -> CallError {
+    async fn stay_registered(&mut self) -> CallError {
         let mut backoff = Backoff::of(&self.client);
         let mut seq = 0;
         loop {
             match self.register(&mut backoff).await {
-                Ok(interval) => self.beat(&mut backoff, &mut seq, interval).await,
+                Ok(interval) => self.send_heartbeats(&mut backoff, &mut seq, interval).await,
                 Err(error) => return error,
             }
         }
     }
 
-    /// Registers; returns the pause between heartbeats.
+    /// Registers until the registry accepts the node. Returns the interval of heartbeats.
     async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, CallError> {
         let mut logged = LoggedCause::default();
         let mut refused_since = None;
@@ -342,9 +367,11 @@ where
                 self.ask_frontier(error, epoch).await;
             }
 
-            let (authority, key) = (self.authority.as_ref(), self.client.public_key());
-            let is_refused = |error: &CallError| {
-                authority.is_some_and(|authority| authority.refuses(key, &request, error))
+            let authority = self.authority.as_ref();
+            let key = self.client.public_key();
+            let is_signed_refusal = |error: &CallError| {
+                authority
+                    .is_some_and(|authority| authority.has_signed_refusal(key, &request, error))
             };
             match answer {
                 Ok(response) => {
@@ -352,15 +379,18 @@ where
                     let requested = Duration::from_millis(response.heartbeat_interval_ms)
                         .clamp(MIN_HEARTBEAT_INTERVAL, MAX_HEARTBEAT_INTERVAL);
                     tracing::info!(node = %response.node_id, "registered: {}", response.message);
-                    self.admitted.send_replace(true);
+
+                    self.is_admitted.send_replace(true);
                     self.label.send_replace(response.node_id.clone());
-                    self.tell(PresenceUpdate::Registered(Box::new(response)));
+                    self.send_update(PresenceUpdate::Registered(Box::new(response)));
                     return Ok(self.interval.unwrap_or(requested));
                 }
-                Err(error) if is_refused(&error) => {
+                Err(error) if is_signed_refusal(&error) => {
                     let since = *refused_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= OTHER_PROCESS_TIMEOUT {
-                        if !authority.is_some_and(|authority| authority.cannot_stop(&key)) {
+                        let is_protected_validator =
+                            authority.is_some_and(|authority| authority.cannot_stop(&key));
+                        if !is_protected_validator {
                             return Err(error);
                         }
                         tracing::error!(
@@ -380,15 +410,15 @@ where
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the registry rejected this node: {error}");
-                    self.tell(PresenceUpdate::Refused(error));
-                    sleep(REFUSED_INTERVAL).await;
+                    self.send_update(PresenceUpdate::Refused(error));
+                    sleep(REFUSED_RETRY_INTERVAL).await;
                 }
             }
         }
     }
 
     /// Sends heartbeats until the node must register again.
-    async fn beat(&mut self, backoff: &mut Backoff, seq: &mut u64, interval: Duration) {
+    async fn send_heartbeats(&mut self, backoff: &mut Backoff, seq: &mut u64, interval: Duration) {
         let mut logged = LoggedCause::default();
         loop {
             *seq += 1;
@@ -399,15 +429,18 @@ where
                         tracing::info!("heartbeats reach the registry again");
                     }
                     backoff.reset();
+
                     if health.epoch > beat.epoch {
-                        self.tell(PresenceUpdate::NewerEpoch(health.epoch));
+                        self.send_update(PresenceUpdate::NewerEpoch(health.epoch));
                     }
                     let pause = pause_before(interval, health.heartbeat_interval_ms);
-                    self.tell(PresenceUpdate::Answered(Box::new(health)));
+                    self.send_update(PresenceUpdate::Answered(Box::new(health)));
+
+                    // A trigger can cut the pause short, but not below the minimum interval.
                     sleep(pause.min(MIN_HEARTBEAT_INTERVAL)).await;
                     tokio::select! {
                         () = sleep(pause.saturating_sub(MIN_HEARTBEAT_INTERVAL)) => {}
-                        () = self.prompt.notified() => {}
+                        () = self.heartbeat_trigger.notified() => {}
                     }
                 }
                 Err(error) => {
@@ -416,7 +449,9 @@ where
                     }
                     self.ask_frontier(&error, beat.epoch).await;
                     sleep(backoff.next_delay().min(interval)).await;
-                    if error.unknown_node() || !error.retryable() {
+
+                    let must_register_again = error.unknown_node() || !error.retryable();
+                    if must_register_again {
                         return;
                     }
                 }
@@ -424,39 +459,42 @@ where
         }
     }
 
-    /// Passes on the proofs that the failed call would have brought.
+    /// Fetches and passes on the proofs of the frontier that the failed call would have returned.
     async fn ask_frontier(&mut self, error: &CallError, epoch: Epoch) {
         let question = FrontierRequest {
             epoch,
             starting_process_id: None,
         };
         if let Some(frontier) = self.client.frontier_after(error, question).await {
-            self.tell(PresenceUpdate::Frontier(Box::new(frontier)));
+            self.send_update(PresenceUpdate::Frontier(Box::new(frontier)));
         }
     }
 
-    fn tell(&self, update: PresenceUpdate) {
+    fn send_update(&self, update: PresenceUpdate) {
         if self.updates.try_send(update).is_err() {
             tracing::debug!("an update from the registry was dropped: its queue is full");
         }
     }
 }
 
-/// The cause of the last failed call. Each new one is logged, or an outage of the registry would hide the refusal that follows it.
+/// The cause of the last failed call. Every change of cause is logged, not only the first failure.
+/// Otherwise an outage of the registry would hide a refusal that follows it.
 #[derive(Default)]
 struct LoggedCause(Option<String>);
 
 impl LoggedCause {
+    /// Records the cause of `error`, and returns whether it differs from the previous cause.
     fn is_new(&mut self, error: &CallError) -> bool {
         self.0.replace(error.cause()) != self.0
     }
 }
 
-/// The pause before the next heartbeat: the node's own, or a shorter one that the registry asks for.
-fn pause_before(own: Duration, requested_ms: u64) -> Duration {
+/// Returns the pause before the next heartbeat: the node's own interval, or a shorter one that the
+/// registry asks for.
+fn pause_before(own_interval: Duration, requested_ms: u64) -> Duration {
     match requested_ms {
-        0 => own,
-        requested => own.min(Duration::from_millis(requested).max(MIN_HEARTBEAT_INTERVAL)),
+        0 => own_interval,
+        requested => own_interval.min(Duration::from_millis(requested).max(MIN_HEARTBEAT_INTERVAL)),
     }
 }
 
@@ -465,7 +503,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_registry_may_ask_for_heartbeats_sooner_but_not_later_nor_without_end() {
+    fn the_registry_can_only_shorten_the_heartbeat_interval_down_to_the_minimum() {
         let ms = Duration::from_millis;
         let table = [
             (ms(5_000), 0, ms(5_000)),

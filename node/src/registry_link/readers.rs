@@ -1,4 +1,6 @@
-//! Readers of [stored history](axolotl_chain::stored) as sources. The registry relays their answers, so they need no port and no key.
+//! Makes readers of [stored history](axolotl_chain::stored) usable as sources of chain data. A
+//! reader is a process that serves a backup or a node's data. The registry relays its answers, so
+//! it needs no port and no key.
 
 use std::{fmt, sync::Arc};
 
@@ -11,45 +13,46 @@ use borsh::BorshDeserialize;
 
 use super::{CallError, RegistryClient};
 
-/// Returns the readers that a heartbeat's answer names, as sources.
+/// Returns a source for each reader in a heartbeat's answer that offers blocks.
 pub(super) fn offers(
     client: &RegistryClient,
     readers: Vec<OldBlocksOffer>,
 ) -> Vec<SourceWithBlocks> {
-    let offer = |offer: OldBlocksOffer| {
+    let to_source = |offer: OldBlocksOffer| {
         Some(SourceWithBlocks {
             held_blocks: offer.offered_blocks?,
             source: Arc::new(HistoryReaderLink {
                 client: client.clone(),
-                id: offer.serving_process_id,
-                node: offer.data_source_node,
+                process_id: offer.serving_process_id,
+                data_source_node: offer.data_source_node,
             }),
         })
     };
-    readers.into_iter().filter_map(offer).collect()
+    readers.into_iter().filter_map(to_source).collect()
 }
 
 struct HistoryReaderLink {
     client: RegistryClient,
-    id: ProcessId,
-    node: Option<NodeId>,
+    process_id: ProcessId,
+    /// The node whose data the reader serves, or `None` if it serves a backup.
+    data_source_node: Option<NodeId>,
 }
 
 impl fmt::Display for HistoryReaderLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.node {
-            Some(node) => write!(f, "the data of {node} ({})", self.id),
-            None => write!(f, "a backup ({})", self.id),
+        match &self.data_source_node {
+            Some(node) => write!(f, "the data of {node} ({})", self.process_id),
+            None => write!(f, "a backup ({})", self.process_id),
         }
     }
 }
 
-fn failed(error: CallError) -> SourceError {
+fn source_error(error: CallError) -> SourceError {
     SourceError::Other(Arc::new(error))
 }
 
 fn decode<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, SourceError> {
-    T::try_from_slice(bytes).map_err(|error| failed(CallError::unreadable(&error)))
+    T::try_from_slice(bytes).map_err(|error| source_error(CallError::unreadable(&error)))
 }
 
 impl HistoryReaderLink {
@@ -58,13 +61,12 @@ impl HistoryReaderLink {
         request: StoredHistoryRequest,
     ) -> Result<T, SourceError> {
         let request = borsh::to_vec(&request).expect("writing to a Vec does not fail");
-        decode(
-            &self
-                .client
-                .ask_reader(self.id, &request)
-                .await
-                .map_err(failed)?,
-        )
+        let answer = self
+            .client
+            .ask_reader(self.process_id, &request)
+            .await
+            .map_err(source_error)?;
+        decode(&answer)
     }
 }
 
@@ -73,12 +75,16 @@ impl ChainDataSource for HistoryReaderLink {
         Box::pin(async move {
             let blocks: Vec<ServedBlock> =
                 self.ask(StoredHistoryRequest::Blocks(first, count)).await?;
-            let sent = |served: ServedBlock| SyncBlock {
+            let to_sync_block = |served: ServedBlock| SyncBlock {
                 records: served.epoch_records,
                 block: served.block.into(),
                 proof: served.proof,
             };
-            Ok(blocks.into_iter().take(count as usize).map(sent).collect())
+            Ok(blocks
+                .into_iter()
+                .take(count as usize)
+                .map(to_sync_block)
+                .collect())
         })
     }
 

@@ -1,5 +1,5 @@
-//! Registration at the start: obtains the chain's genesis and the node's label from the registry, and waits
-//! while another process has this node's key.
+//! Registration at startup: obtains the chain's genesis and the node's label from the registry, and
+//! waits while another process has this node's key.
 
 use anyhow::Context;
 use axolotl_chain::Chain;
@@ -35,11 +35,11 @@ pub(crate) struct Identity {
     pub(crate) p2p_addresses: Vec<String>,
 }
 
-/// The registry, as the configuration names it.
+/// A client of the configured registry, together with the data that this node registers with.
 #[derive(Clone)]
 pub(crate) struct RegistryLink {
     pub(super) client: RegistryClient,
-    pub(super) me: Identity,
+    pub(super) identity: Identity,
     pub(super) is_leader: bool,
     pub(super) role: Role,
     pub(super) zone: Option<Zone>,
@@ -47,20 +47,20 @@ pub(crate) struct RegistryLink {
 }
 
 impl RegistryLink {
-    /// Sets up the client; calls nothing yet.
+    /// Sets up the client, without calling the registry.
     pub(crate) fn new(
         settings: &RegistrySettings,
         config: &Config,
-        me: Identity,
+        identity: Identity,
     ) -> anyhow::Result<Self> {
         let client = RegistryClient::new(
             &settings.url,
-            me.key.clone(),
+            identity.key.clone(),
             settings.join_token_file.clone(),
         )?;
         Ok(Self {
             client,
-            me,
+            identity,
             is_leader: config.is_leader,
             role: config.role,
             zone: config.zone.clone(),
@@ -68,7 +68,7 @@ impl RegistryLink {
         })
     }
 
-    /// Returns the task that follows changes of the registry's URL, if a file decides it.
+    /// Returns the task that follows changes of the registry's URL, if a settings file sets it.
     pub(crate) fn follow_settings(&self) -> Option<impl Future<Output = ()> + use<>> {
         let path = self.settings.file_with_url.clone()?;
         Some(super::relocation::follow_settings(
@@ -86,13 +86,13 @@ impl RegistryLink {
             node_id,
             wants_first_genesis_seat: self.is_leader,
             role: self.role,
-            volume_id: self.me.volume_id,
-            incarnation: self.me.incarnation,
-            process_id: self.me.process,
+            volume_id: self.identity.volume_id,
+            incarnation: self.identity.incarnation,
+            process_id: self.identity.process,
             genesis_hash: genesis.map(GenesisDocument::hash),
-            p2p_addresses: self.me.p2p_addresses.clone(),
-            http_url: self.me.http_url.clone(),
-            rpc_url: self.me.rpc_url.clone(),
+            p2p_addresses: self.identity.p2p_addresses.clone(),
+            http_url: self.identity.http_url.clone(),
+            rpc_url: self.identity.rpc_url.clone(),
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             zone: self.zone.clone(),
             supported_versions: VERSIONS,
@@ -100,7 +100,7 @@ impl RegistryLink {
         }
     }
 
-    /// Returns the request of a node that has opened its chain.
+    /// Returns the registration request of a node that has opened its chain.
     pub(super) fn request_with(&self, label: NodeId, chain: &Chain) -> RegisterRequest {
         RegisterRequest {
             epoch: Some(chain.head().validators.epoch()),
@@ -108,7 +108,7 @@ impl RegistryLink {
         }
     }
 
-    /// Returns the data for checking directives; `None` where the genesis names no authority.
+    /// Returns the data for checking directives, or `None` if the genesis names no authority.
     pub(crate) fn directive_context(
         &self,
         authority: Option<&ObeyedAuthority>,
@@ -120,22 +120,23 @@ impl RegistryLink {
             );
             return Ok(None);
         };
+
         Ok(Some(DirectiveContext {
-            key: self.me.key.public(),
+            key: self.identity.key.public(),
             authority: authority.clone(),
-            last: last_directive(data)?.number,
+            last_accepted_number: last_directive(data)?.number,
         }))
     }
 
-    /// Address of the registry.
+    /// Returns the configured address of the registry.
     pub(crate) fn url(&self) -> &str {
         &self.settings.url
     }
 
-    /// Registers until the genesis is known; returns `None` when the node is stopped before.
+    /// Registers until the genesis is known. Returns `None` if the node is stopped first.
     pub(crate) async fn await_genesis(
         &self,
-        known: Option<&GenesisDocument>,
+        known_genesis: Option<&GenesisDocument>,
         label: Option<NodeId>,
         readiness: &watch::Sender<Readiness>,
         shutdown: &CancellationToken,
@@ -146,15 +147,16 @@ impl RegistryLink {
             tracing::info!("{why}");
             readiness.send_replace(Readiness::Starting(why));
         };
-        let outcome =
-            register_until_genesis(&self.client, self.request(label, known), progress, shutdown)
-                .await
-                .with_context(|| self.not_taken())?;
+
+        let request = self.request(label, known_genesis);
+        let outcome = register_until_genesis(&self.client, request, progress, shutdown)
+            .await
+            .with_context(|| self.rejection_context())?;
         Ok(outcome.map(|outcome| (outcome.genesis, outcome.response.node_id)))
     }
 
-    /// Waits while another process has this node's key; returns `None` when the node is stopped
-    /// before.
+    /// Waits while another process has this node's key. Returns `None` if the node is stopped
+    /// first.
     pub(crate) async fn await_own_key(
         &self,
         label: &NodeId,
@@ -165,8 +167,12 @@ impl RegistryLink {
         let Some(authority) = authority else {
             return Ok(Some(Clearance::default()));
         };
+
         let request = self.request_with(label.clone(), chain);
-        let is_validator = chain.head().validators.contains(&self.me.key.public());
+        let is_validator = chain
+            .head()
+            .validators
+            .contains(&self.identity.key.public());
         let progress = |error: &CallError| {
             let why = Unready::KeyInUse {
                 registry: error.to_string(),
@@ -174,6 +180,7 @@ impl RegistryLink {
             tracing::warn!("{why}");
             readiness.send_replace(Readiness::Starting(why));
         };
+
         register_until_alone(
             &self.client,
             authority,
@@ -183,10 +190,10 @@ impl RegistryLink {
             shutdown,
         )
         .await
-        .with_context(|| self.not_taken())
+        .with_context(|| self.rejection_context())
     }
 
-    pub(super) fn not_taken(&self) -> String {
+    pub(super) fn rejection_context(&self) -> String {
         format!("the registry {} rejected this node", self.settings.url)
     }
 }

@@ -14,12 +14,13 @@ pub(crate) async fn follow_settings(path: PathBuf, client: RegistryClient) {
     loop {
         tokio::time::sleep(READ_INTERVAL).await;
 
-        // A read may hang on a sick disk, and must not hold up the node's other tasks.
+        // A read may hang on a failing disk, and must not hold up the node's other tasks.
         let path = path.clone();
         let Ok(outcome) = tokio::task::spawn_blocking(move || read_urls(&path)).await else {
             return;
         };
 
+        // Log a fault when it first appears, not at every read.
         let fault = outcome.as_ref().err().map(|error| format!("{error:#}"));
         if let Some(fault) = fault.as_ref().filter(|_| fault != last_fault) {
             tracing::warn!("{SETTING} keeps its value: {fault}");

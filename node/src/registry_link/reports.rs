@@ -21,27 +21,27 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Presence, PresenceUpdate, RegistryClient, RegistryLink,
     control::{self, DirectiveContext, LastDirective},
-    directives::{DIRECTIVE_RECORD, Servant},
+    directives::{DIRECTIVE_RECORD, DirectiveExecutor},
     full_disk,
     peers::PeerList,
     readers,
 };
 use crate::{node::Node, resources::is_disk_full, tasks::Tasks, ticks};
 
-/// Updates and directives that may wait; further updates are dropped, further directives wait in the
-/// stream.
-const QUEUE: usize = 64;
-/// Interval at which the registry is asked for addresses while a peer is missing, in addition to the signed
-/// list on the control stream.
+/// How many updates, and how many directives, can be queued. Further updates are dropped, and
+/// further directives wait in the control stream.
+const QUEUE_CAPACITY: usize = 64;
+/// Interval at which the registry is asked for addresses while a peer is disconnected. They
+/// supplement the signed list on the control stream.
 const DISCOVER_INTERVAL: Duration = Duration::from_secs(5);
 /// Shortest pause between two checks for changes.
-const CHANGES_PAUSE: Duration = Duration::from_millis(20);
+const MIN_CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval at which missing votes are checked.
-const SILENCE_LOOK: Duration = Duration::from_millis(500);
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which missing blocks are checked.
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which a lasting failure is reported again.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const STALL_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Parts of the node that reporting needs.
 pub(crate) struct Report {
@@ -58,96 +58,118 @@ pub(crate) struct Report {
 }
 
 impl RegistryLink {
-    /// Stays registered, reports, and executes directives, until `shutdown`.
+    /// Keeps the node registered, sends its reports, and executes directives, until `shutdown`.
     pub(crate) async fn report(self, report: Report) -> anyhow::Result<()> {
-        let this = Arc::new(self);
+        let link = Arc::new(self);
         let mut tasks = Tasks::default();
-        let (updates, received) = mpsc::channel(QUEUE);
-        let (node, registry) = (Arc::clone(&report.node), Arc::clone(&this));
-        let (ends, epoch_ends) = watch::channel(Vec::new());
-        let prompt = Arc::clone(&node.prompt);
+        let (update_sender, update_receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (epoch_ends_sender, epoch_ends_receiver) = watch::channel(Vec::new());
+        let (admission_sender, mut admission_receiver) = watch::channel(false);
+        let node = Arc::clone(&report.node);
+        let heartbeat_trigger = Arc::clone(&node.prompt);
         let label = node.label.clone();
-        let (admitted, mut admission) = watch::channel(false);
-        tasks.spawn(watch_changes(Arc::clone(&node), Arc::clone(&prompt)));
+
+        // Send heartbeats, both periodically and after changes.
+        tasks.spawn(watch_changes(
+            Arc::clone(&node),
+            Arc::clone(&heartbeat_trigger),
+        ));
         let authority = report
             .orders
             .as_ref()
-            .map(|orders| orders.authority.clone());
+            .map(|context| context.authority.clone());
         let presence = Presence {
-            client: this.client.clone(),
+            client: link.client.clone(),
             authority,
             request: {
+                let link = Arc::clone(&link);
                 let node = Arc::clone(&node);
-                move || registry.request_with(node.label(), &node.chain)
+                move || link.request_with(node.label(), &node.chain)
             },
             heartbeat: move |seq| {
-                let ends = epoch_ends.borrow().clone();
-                heartbeat(&node, seq, ends)
+                let epoch_ends = epoch_ends_receiver.borrow().clone();
+                heartbeat(&node, seq, epoch_ends)
             },
-            updates,
-            interval: Some(this.settings.heartbeat_interval),
+            updates: update_sender,
+            interval: Some(link.settings.heartbeat_interval),
             label,
-            prompt: Arc::clone(&prompt),
-            admitted,
+            heartbeat_trigger: Arc::clone(&heartbeat_trigger),
+            is_admitted: admission_sender,
         };
-        let (registry, shutdown) = (Arc::clone(&this), report.shutdown.clone());
-        tasks.spawn(async move {
-            let outcome = presence.run(shutdown).await;
-            outcome.with_context(|| registry.not_taken())
+        tasks.spawn({
+            let link = Arc::clone(&link);
+            let shutdown = report.shutdown.clone();
+            async move {
+                let outcome = presence.run(shutdown).await;
+                outcome.with_context(|| link.rejection_context())
+            }
         });
-        tasks.spawn(listen(
-            received,
-            this.client.clone(),
+
+        tasks.spawn(apply_updates(
+            update_receiver,
+            link.client.clone(),
             Arc::clone(&report.node),
             Arc::clone(&report.peers),
-            ends,
-            Arc::clone(&prompt),
+            epoch_ends_sender,
+            Arc::clone(&heartbeat_trigger),
         ));
+
         let peers = report.peers;
-        if this.settings.auto_discover {
+        if link.settings.auto_discover {
             tasks.spawn(discover(
-                this.client.clone(),
+                link.client.clone(),
                 Arc::clone(&report.node),
                 Arc::clone(&peers),
             ));
         }
-        tasks.spawn(watch_blocks(
-            this.client.clone(),
+
+        tasks.spawn(report_stalls(
+            link.client.clone(),
             Arc::clone(&report.node),
             report.consensus_timeout,
         ));
+
+        // On a chain with an authority, one task receives directives and another executes them.
         if let Some(context) = report.orders {
-            let (orders, received) = mpsc::channel(QUEUE);
-            let (client, data, shutdown) =
-                (this.client.clone(), report.data, report.shutdown.clone());
+            let (directive_sender, directive_receiver) = mpsc::channel(QUEUE_CAPACITY);
+            let client = link.client.clone();
+            let data = report.data;
+            let shutdown = report.shutdown.clone();
             let authority = context.authority.clone();
             tasks.spawn(async move {
-                // A second process with this key, which the registry refuses, must not take the stream
-                // from the first one.
-                if admission.wait_for(|admitted| *admitted).await.is_err() {
+                // Wait until the registry accepts this process. A second process with the same key,
+                // which the registry refuses, must not take the control stream from the first.
+                if admission_receiver
+                    .wait_for(|is_admitted| *is_admitted)
+                    .await
+                    .is_err()
+                {
                     return Ok(());
                 }
+
                 let persist = move |last: LastDirective| {
                     let bytes = borsh::to_vec(&last)?;
-                    // Votes do not wait for the disk.
+                    // Let other tasks leave this thread, so that votes do not wait for the disk.
                     block_in_place(|| data.write_record(DIRECTIVE_RECORD, &bytes))
                         .map_err(std::io::Error::other)
                 };
-                control::run(client, context, persist, orders, shutdown)
+                control::run(client, context, persist, directive_sender, shutdown)
                     .await
                     .context("the control stream failed")
             });
-            let servant = Servant {
-                client: this.client.clone(),
+
+            let executor = DirectiveExecutor {
+                client: link.client.clone(),
                 authority,
                 node: Arc::clone(&report.node),
                 peers,
-                prompt,
+                heartbeat_trigger,
                 shutdown: report.shutdown,
-                refused: None,
+                registry_start_refusal: None,
             };
-            tasks.spawn(servant.obey(received));
+            tasks.spawn(executor.run(directive_receiver));
         }
+
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended? {
                 // Returning ends the heartbeats, so the last one has to be sent first.
@@ -161,19 +183,21 @@ impl RegistryLink {
     }
 }
 
-/// A node that is at most so many blocks behind counts as caught up: under load every node is
+/// A node that is at most this many blocks behind counts as caught up. Under load, every node is
 /// occasionally a block behind its peers.
 const CAUGHT_UP_BLOCKS: u64 = 5;
 
-/// Returns whether the node has no state yet, has lost blocks, or is catching up by more than the usual block or two.
-fn is_behind(node: &Node, syncing: bool, height: Height) -> bool {
+/// Returns whether the node has no state yet, has lost blocks, or is syncing and more than
+/// [`CAUGHT_UP_BLOCKS`] behind.
+fn is_behind(node: &Node, is_syncing: bool, height: Height) -> bool {
     node.chain.lacks_state()
         || node.lost_block().is_some()
-        || (syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
+        || (is_syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
 }
 
 fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heartbeat {
-    let (status, head) = (node.status(), node.chain.head());
+    let status = node.status();
+    let head = node.chain.head();
     let engine = node.engine.status();
     let evidence = engine
         .borrow()
@@ -182,14 +206,21 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         .cloned()
         .collect();
     let past_halt = node.progress.borrow().past_halt.clone();
-    let expiry = node.certificate.due(SystemTime::now());
+    let tls_expiry = node.certificate.due(SystemTime::now());
     let pool = node.txpool.stats();
     let pool_epoch = node.pool_epoch.borrow().unwrap_or_default();
     let history = node.history.report(status.damaged_blocks > 0);
-    let first = node.chain.spec().genesis_params().into();
-    let params = node.chain.params().ok().filter(|params| *params != first);
+
+    // Report the chain's parameters only if they differ from those of the genesis.
+    let genesis_params = node.chain.spec().genesis_params().into();
+    let changed_params = node
+        .chain
+        .params()
+        .ok()
+        .filter(|params| *params != genesis_params);
+
     Heartbeat {
-        params: params.map(Box::new),
+        params: changed_params.map(Box::new),
         pending_governance_proposal: node.proposal().map(Box::new),
         base_fee: head.header.base_fee_per_gas,
         head_certificate: head.certificate.clone().map(Box::new),
@@ -197,7 +228,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         block_damage: node.damage(),
         epoch_end_certificates: epoch_ends,
         recently_ended_halt: past_halt,
-        tls_expires_unix_s: expiry
+        tls_expires_unix_s: tls_expiry
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
         txpools_copied_up_to_epoch: Some(pool_epoch),
         state_history: Some(StateHistoryReport {
@@ -210,7 +241,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         height: status.height,
         oldest_block: node.chain.oldest_block(),
         configured_oldest_block: Some(node.floor()),
-        // Read after `oldest`: backfill marks blocks before it counts them as held.
+        // Read this after `oldest_block`: backfill marks blocks before it counts them as held.
         damaged_block_ranges: node.gaps(),
         epoch: head.validators.epoch(),
         epoch_record_hash: Some(head.validators.record_hash()),
@@ -241,48 +272,48 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
 
 /// The facts whose changes are reported at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Reported {
-    pool_epoch: Option<Epoch>,
+struct UrgentFacts {
+    txpools_copied_up_to_epoch: Option<Epoch>,
     epoch: Epoch,
-    voting: bool,
-    unfit: bool,
-    is_damaged: bool,
+    is_voting: bool,
+    is_unfit: bool,
+    has_damaged_blocks: bool,
     lacks_history: bool,
     is_halted: bool,
-    sealed: Option<Epoch>,
-    syncing: bool,
-    reachable: Vec<PublicKey>,
+    sealed_epoch: Option<Epoch>,
+    is_behind: bool,
+    reachable_peers: Vec<PublicKey>,
     /// Validators whose votes do not arrive at this node.
-    silent: Vec<PublicKey>,
+    silent_validators: Vec<PublicKey>,
     /// Validators that contradicted themselves.
-    misbehaving: Vec<PublicKey>,
-    /// The proposal, its number of approvals, and the code of what it waits for.
-    proposal: Option<(Hash, usize, Option<String>)>,
+    equivocators: Vec<PublicKey>,
+    /// The proposal's hash, its number of approvals, and the code of what it waits for.
+    governance_proposal: Option<(Hash, usize, Option<String>)>,
 }
 
-impl Reported {
+impl UrgentFacts {
     fn of(node: &Node) -> Self {
         let status = node.status();
         let pool_epoch = *node.pool_epoch.borrow();
         Self {
-            pool_epoch,
+            txpools_copied_up_to_epoch: pool_epoch,
             epoch: status.epoch,
-            voting: status.voting,
-            unfit: status.unfit_reason.is_some(),
-            is_damaged: status.damaged_blocks > 0,
+            is_voting: status.voting,
+            is_unfit: status.unfit_reason.is_some(),
+            has_damaged_blocks: status.damaged_blocks > 0,
             lacks_history: node.lacks_history(),
             is_halted: status.chain_halt.is_some(),
-            sealed: status.sealed_epoch,
-            syncing: is_behind(node, status.syncing, status.height),
-            reachable: status.reachable_peers,
-            silent: status
+            sealed_epoch: status.sealed_epoch,
+            is_behind: is_behind(node, status.syncing, status.height),
+            reachable_peers: status.reachable_peers,
+            silent_validators: status
                 .received_votes
                 .iter()
                 .filter(|report| report.is_silent(status.height))
                 .map(|report| report.validator)
                 .collect(),
-            misbehaving: status.equivocators,
-            proposal: node.proposal().map(|report| {
+            equivocators: status.equivocators,
+            governance_proposal: node.proposal().map(|report| {
                 (
                     report.record_hash,
                     report.approvals.len(),
@@ -294,49 +325,56 @@ impl Reported {
 }
 
 /// Triggers a heartbeat whenever a fact changes on which the registry acts.
-async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<()> {
-    let (mut engine, mut sync) = (node.engine.status(), node.sync.status());
+async fn watch_changes(node: Arc<Node>, heartbeat_trigger: Arc<Notify>) -> anyhow::Result<()> {
+    let mut engine = node.engine.status();
+    let mut sync = node.sync.status();
     let mut peers = node.network.watch_peers();
     let mut pool = node.pool_epoch.subscribe();
-    let mut reported = Reported::of(&node);
-    // Missing votes do not trigger the channels above.
-    let mut look = ticks::every(SILENCE_LOOK);
-    let mut checked = tokio::time::Instant::now();
+    let mut reported_facts = UrgentFacts::of(&node);
+
+    // Missing votes do not trigger the channels above, so check for them periodically.
+    let mut silence_timer = ticks::every(SILENCE_CHECK_INTERVAL);
+    let mut last_checked_at = tokio::time::Instant::now();
     loop {
         tokio::select! {
-            _ = look.tick() => {}
+            _ = silence_timer.tick() => {}
             changed = engine.changed() => changed.context("the engine stopped")?,
             changed = sync.changed() => changed.context("sync stopped")?,
             changed = pool.changed() => changed.context("the node stopped")?,
             changed = peers.changed() => changed.context("the network stopped")?,
         }
-        // The engine's status changes with every round and height: the pause limits the checks.
-        if let Some(pause) = CHANGES_PAUSE.checked_sub(checked.elapsed()) {
+
+        // The engine's status changes with every round and height, so limit the rate of checks.
+        if let Some(pause) = MIN_CHANGE_CHECK_INTERVAL.checked_sub(last_checked_at.elapsed()) {
             tokio::time::sleep(pause).await;
         }
-        checked = tokio::time::Instant::now();
+        last_checked_at = tokio::time::Instant::now();
+
+        // This check also covers the changes during the pause, so mark them as seen.
         engine.borrow_and_update();
         sync.borrow_and_update();
         peers.borrow_and_update();
-        let now = Reported::of(&node);
-        if now != reported {
-            reported = now;
-            prompt.notify_one();
+
+        let current_facts = UrgentFacts::of(&node);
+        if current_facts != reported_facts {
+            reported_facts = current_facts;
+            heartbeat_trigger.notify_one();
         }
     }
 }
 
-/// Passes the registry's answers on, and looks up the certificates that it wants with the next heartbeat.
-async fn listen(
-    mut received: mpsc::Receiver<PresenceUpdate>,
+/// Passes the registry's answers on to the rest of the node. Also looks up the last certificates of
+/// the epochs that the registry asks about, and puts them in `epoch_ends` for the next heartbeat.
+async fn apply_updates(
+    mut updates: mpsc::Receiver<PresenceUpdate>,
     client: RegistryClient,
     node: Arc<Node>,
     peers: Arc<PeerList>,
-    ends: watch::Sender<Vec<CommitCertificate>>,
-    prompt: Arc<Notify>,
+    epoch_ends: watch::Sender<Vec<CommitCertificate>>,
+    heartbeat_trigger: Arc<Notify>,
 ) -> anyhow::Result<()> {
-    let mut looked_up = Vec::new();
-    while let Some(update) = received.recv().await {
+    let mut looked_up_epochs = Vec::new();
+    while let Some(update) = updates.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
                 node.trust.note_registry_epoch(response.epoch);
@@ -363,25 +401,26 @@ async fn listen(
                 if !health.is_still_ordered_not_to_vote {
                     node.engine.release_hold();
                 }
-                if health.epochs_lacking_end_certificate != looked_up {
-                    looked_up.clone_from(&health.epochs_lacking_end_certificate);
-                    let (chain, wanted) = (
-                        node.chain.clone(),
-                        health
-                            .epochs_lacking_end_certificate
-                            .into_iter()
-                            .take(FrontierProofs::MAX),
-                    );
-                    let found: Vec<_> = tokio::task::spawn_blocking(move || {
-                        wanted
+
+                if health.epochs_lacking_end_certificate != looked_up_epochs {
+                    looked_up_epochs.clone_from(&health.epochs_lacking_end_certificate);
+
+                    let chain = node.chain.clone();
+                    let wanted_epochs = health
+                        .epochs_lacking_end_certificate
+                        .into_iter()
+                        .take(FrontierProofs::MAX);
+                    let certificates: Vec<_> = tokio::task::spawn_blocking(move || {
+                        wanted_epochs
                             .filter_map(|epoch| chain.epochs().last_certificate(epoch))
                             .collect()
                     })
                     .await?;
-                    let has_news = !found.is_empty();
-                    ends.send_replace(found);
-                    if has_news {
-                        prompt.notify_one();
+
+                    let has_certificates = !certificates.is_empty();
+                    epoch_ends.send_replace(certificates);
+                    if has_certificates {
+                        heartbeat_trigger.notify_one();
                     }
                 }
             }
@@ -401,7 +440,7 @@ async fn listen(
     Ok(())
 }
 
-/// Requests addresses of nodes. The answer is not signed: it admits no key.
+/// Asks the registry for the addresses of nodes. The answer is not signed, so it admits no key.
 async fn discover(
     client: RegistryClient,
     node: Arc<Node>,
@@ -410,19 +449,23 @@ async fn discover(
     let mut tick = tokio::time::interval(DISCOVER_INTERVAL);
     loop {
         tick.tick().await;
+
         // Addresses are needed only to dial. The list is empty until the first peers are admitted.
-        let admitted = node.network.peers();
-        if !admitted.is_empty() && admitted.iter().all(|peer| peer.connected) {
+        let admitted_peers = node.network.peers();
+        let is_fully_connected =
+            !admitted_peers.is_empty() && admitted_peers.iter().all(|peer| peer.connected);
+        if is_fully_connected {
             continue;
         }
+
         match client.discover().await {
-            Ok(found) => peers.hint(&entries(found)),
+            Ok(response) => peers.hint(&peer_entries(response)),
             Err(error) => tracing::debug!(%error, "discovery failed"),
         }
     }
 }
 
-fn entries(found: DiscoverResponse) -> Vec<PeerEntry> {
+fn peer_entries(response: DiscoverResponse) -> Vec<PeerEntry> {
     let entry = |node: axolotl_common::registry_api::DiscoveredNode| {
         let public_key = PublicKey::from_peer_id(&node.peer_id).ok()?;
         Some(PeerEntry {
@@ -430,34 +473,39 @@ fn entries(found: DiscoverResponse) -> Vec<PeerEntry> {
             multiaddrs: node.multiaddrs,
         })
     };
-    found.nodes.into_iter().filter_map(entry).collect()
+    response.nodes.into_iter().filter_map(entry).collect()
 }
 
-/// Reports when no block comes although there is work.
-async fn watch_blocks(
+/// Reports to the registry whenever no block is decided although work is pending.
+async fn report_stalls(
     client: RegistryClient,
     node: Arc<Node>,
-    limit: Duration,
+    consensus_timeout: Duration,
 ) -> anyhow::Result<()> {
-    let mut reported: Option<tokio::time::Instant> = None;
-    let mut tick = ticks::every(WATCH_INTERVAL);
+    let mut last_reported_at: Option<tokio::time::Instant> = None;
+    let mut tick = ticks::every(STALL_CHECK_INTERVAL);
     loop {
         tick.tick().await;
         let engine = node.engine.status().borrow().clone();
-        // A round that slow executions extend, in each of its three steps, is no failure, nor is the pause between blocks.
-        let limit = limit + 3 * engine.timeout_after_slow_execution + node.block_pause();
-        let stalled = engine
+
+        // Slow executions extend each of a round's three steps. Neither that extension nor the
+        // pause between blocks is a failure.
+        let stall_timeout =
+            consensus_timeout + 3 * engine.timeout_after_slow_execution + node.block_pause();
+        let stalled_for = engine
             .work_pending_since
             .map(|since| since.elapsed())
-            .filter(|age| *age >= limit);
-        let Some(age) = stalled else {
-            reported = None;
+            .filter(|age| *age >= stall_timeout);
+        let Some(age) = stalled_for else {
+            last_reported_at = None;
             continue;
         };
-        if reported.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) {
+
+        if last_reported_at.is_some_and(|at| at.elapsed() < STALL_REPORT_INTERVAL) {
             continue;
         }
-        reported = Some(tokio::time::Instant::now());
+        last_reported_at = Some(tokio::time::Instant::now());
+
         let report = ConsensusFailure {
             node_id: Some(node.label()),
             reason: format!(

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn this_process_uses_something() {
+fn the_meter_reports_cpu_memory_and_disk_usage() {
     let dir = tempfile::tempdir().unwrap();
     let (finality, reads) = (FinalityTimes::default(), ReadTimes::default());
     let meter = ResourceMeter::new(dir.path().to_owned(), finality, reads);

@@ -693,7 +693,8 @@ impl AgentTurn<'_> {
             .any(|peer| peer_needs_record(peer, &signed.record))
     }
 
-    /// Gossips all pending records and any displaced motion, with the approvals that they have collected.
+    /// Gossips all pending records and any displaced motion, with the approvals that they have
+    /// collected.
     fn gossip_pending_records(&mut self) {
         self.resend_schedule.schedule_pending_resend(self.now);
 

@@ -89,8 +89,9 @@ impl Driver {
             .current_height
             .as_ref()
             .map_or(Duration::ZERO, |current| current.min_step_timeout);
-        let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit];
-        let step_timeouts = step_timeouts.map(|kind| {
+
+        let steps = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit];
+        let step_timeouts = steps.map(|kind| {
             timeout(&self.config.timing, kind, round)
                 .max(self.period_timeout(kind, round))
                 .max(min_step_timeout)

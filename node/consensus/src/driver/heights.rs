@@ -318,8 +318,8 @@ impl Driver {
             return Ok(());
         }
 
-        // A node that lost votes, and then its seat, asks too. Otherwise it would stay unfit for
-        // ever, and never serve as a spare.
+        // A node whose log lost votes runs the amnesia check even after it has lost its seat.
+        // Otherwise it would stay unfit for ever, and never serve as a spare.
         if !current.committee.contains(&me) && !mutant!(UnfitWithoutSeat) {
             self.amnesia_check
                 .recheck_without_seat(&me, &current.height_start);

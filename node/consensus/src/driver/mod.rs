@@ -422,7 +422,7 @@ impl Driver {
         Some(*current.committee.proposer(round))
     }
 
-    /// Returns what the current round allows a preview, or `None` before the first height.
+    /// Returns the limits on a preview in the current round, or `None` before the first height.
     pub fn preview_limits(&self) -> Option<PreviewLimits> {
         Some(PreviewLimits {
             height: self.height()?,

@@ -33,7 +33,7 @@ pub(crate) struct PeerLivenessView {
 }
 
 impl PeerLivenessView {
-    /// Takes the parts of a view that the node had at `now`.
+    /// Extracts what is needed to judge a change of seats from the node's view at `now`.
     pub(crate) fn new(node_view: &LocalView, now: Now) -> Self {
         let own_epoch = node_view.validators.epoch();
         let own_height = node_view.head.height;

@@ -20,7 +20,7 @@ use axolotl_consensus::{MAX_PREVIEW_PARTS, PREVIEW_FRAME_BYTES, PreviewPart};
 use axolotl_ledger::{Block, block::MAX_FRAME_BYTES, peek_header};
 use bytes::Bytes;
 
-/// The first byte of a whole preview, which the encoded block follows.
+/// The first byte of a whole preview. The encoded block follows.
 const TAG_WHOLE: u8 = 15;
 /// The first byte of a part. Its index, a flag for the last part, and the encoded block follow.
 /// Release 0.6 ignores this tag as a message of a newer release; it bans a peer for one above 15.
@@ -75,7 +75,9 @@ impl PreviewWriter {
         let leaves_room_for_last = self.sent_parts + 1 < MAX_PREVIEW_PARTS;
         // Parts carry no epoch record, which may have a megabyte.
         let may_split = self.peer_count > 0 && draft.requests.is_empty();
-        if !(is_due && leaves_room_for_last && may_split && self.is_affordable(elapsed)) {
+        let should_send =
+            is_due && leaves_room_for_last && may_split && self.is_affordable(elapsed);
+        if !should_send {
             return None;
         }
 
@@ -103,7 +105,7 @@ impl PreviewWriter {
         saves_time.then(|| [&[TAG_WHOLE][..], &draft.encode()].concat())
     }
 
-    /// Returns whether all parts, with one more, stay within [`MAX_BYTES_PER_MS`].
+    /// Returns whether the parts sent so far, plus the next one, stay within [`MAX_BYTES_PER_MS`].
     fn is_affordable(&self, elapsed: Duration) -> bool {
         let bytes_per_peer = self.sent_bytes + self.unsent_bytes + PREVIEW_FRAME_BYTES;
         (bytes_per_peer * self.peer_count) as u128 <= elapsed.as_millis() * MAX_BYTES_PER_MS

@@ -12,8 +12,9 @@
 //! and only a comparison tells which. So if the lowest range is overdue, it is *hedged*: requested
 //! from a second peer too, for half as long as the first peer has had. The first answer wins. A
 //! slow peer thus delays the node by a small multiple of what a fast one needs. No hedge starts
-//! while answers arrive at the [preferred](MinSpeed::PREFERRED) speed in all: on a slow line it
-//! would only take bandwidth from them. Below that speed, hedges run for a third of the time at most.
+//! while the answers together arrive at the [preferred](MinSpeed::PREFERRED) speed: on a slow line
+//! a hedge would only take bandwidth from them. Below that speed, hedges run for at most a third of
+//! the time.
 //!
 //! The machine is pure: it has no clock, randomness or I/O. `now` is the time since sync started.
 

@@ -386,7 +386,7 @@ struct RunningRequest {
     task: AbortHandle,
     /// Counts the bytes that arrive from the request's source.
     received: ByteCounter,
-    /// The value of that counter at the last step.
+    /// The total of `received` at the last step of the state machine.
     counted_bytes: u64,
 }
 
@@ -472,19 +472,21 @@ impl SyncRunner {
 
     /// Returns the bytes that have arrived for open requests since the last call.
     fn take_received_bytes(&mut self) -> u64 {
-        // The requests to an upstream share one counter, which must not count once for each.
-        let mut by_counter: Vec<(ByteCounter, u64)> = Vec::new();
+        // All requests to one upstream share a counter, so add each counter's bytes only once.
+        let mut new_bytes_by_counter: Vec<(ByteCounter, u64)> = Vec::new();
         for request in self.open_requests.values_mut() {
             let total = request.received.total();
             let new_bytes = total - mem::replace(&mut request.counted_bytes, total);
-            if by_counter
+
+            let is_already_counted = new_bytes_by_counter
                 .iter()
-                .all(|(seen, _)| !seen.is_same(&request.received))
-            {
-                by_counter.push((request.received.clone(), new_bytes));
+                .any(|(counter, _)| counter.is_same(&request.received));
+            if !is_already_counted {
+                new_bytes_by_counter.push((request.received.clone(), new_bytes));
             }
         }
-        by_counter.iter().map(|(_, bytes)| bytes).sum()
+
+        new_bytes_by_counter.iter().map(|(_, bytes)| bytes).sum()
     }
 
     /// Ends the requests that the state machine has given up. Their answers would take a share of

@@ -1,8 +1,9 @@
 //! Drops waiting transactions that the account rules no longer allow.
 //!
-//! A rule may read any state, so no block shows that it has changed. The leader drops what it
-//! refuses while it builds. Without this task, every other node would keep those transactions: they
-//! would block their nonces, and a sender who asks there would never learn of the refusal.
+//! A rule may read any state, so a node cannot tell from a block whether a verdict has changed. The
+//! leader drops refused transactions while it builds. Without this task, every other node would
+//! keep them: they would block their nonces, and a sender who queries such a node would never learn
+//! of the refusal.
 
 use std::time::Duration;
 
@@ -17,33 +18,40 @@ use crate::engine::unix_now_s;
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Gas after which a step ends: some milliseconds for usual rules.
-const STEP_GAS: u64 = 40 * MAX_RULE_GAS;
+const MAX_STEP_GAS: u64 = 40 * MAX_RULE_GAS;
 
-/// Most transactions of a step.
-const STEP_TRANSACTIONS: usize = 512;
+/// Limit on the transactions that one step checks.
+const MAX_STEP_TRANSACTIONS: usize = 512;
 
 /// Where the sweep is in the pool.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RuleSweep {
-    /// Sender and nonce from which the next step goes on.
-    next: (Address, u64),
-    /// The pool's newest arrival at the last step. A later one may come from a peer that has a block
-    /// which this node lacks, and is usually in a block before the next step.
+    /// Sender and nonce of the transaction at which the next step resumes.
+    resume_from: (Address, u64),
+    /// The pool's newest arrival at the last step. Transactions that arrived later are skipped:
+    /// they may come from a peer that has a block which this node lacks, and are usually in a block
+    /// before the next step.
     settled_arrival: u64,
 }
 
 impl RuleSweep {
-    /// Checks the next transactions.
+    /// Checks the next batch of transactions, and returns the sweep's new position. After the last
+    /// transaction of the pool, the sweep starts over.
     pub(super) fn step(self, chain: &Chain, txpool: &TxPool) -> Self {
         let settled_arrival = txpool.newest_arrival();
-        let waiting = txpool.waiting_since(self.settled_arrival, self.next, STEP_TRANSACTIONS + 1);
+
+        // Fetch one transaction more than a step checks, to learn where the next step resumes.
+        let waiting = txpool.waiting_since(
+            self.settled_arrival,
+            self.resume_from,
+            MAX_STEP_TRANSACTIONS + 1,
+        );
 
         let mut gas_used = 0;
         for (count, tx) in waiting.iter().enumerate() {
-            if count == STEP_TRANSACTIONS || gas_used >= STEP_GAS {
-                let next = (tx.sender(), tx.nonce());
+            if count == MAX_STEP_TRANSACTIONS || gas_used >= MAX_STEP_GAS {
                 return Self {
-                    next,
+                    resume_from: (tx.sender(), tx.nonce()),
                     settled_arrival,
                 };
             }

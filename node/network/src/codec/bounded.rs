@@ -4,23 +4,29 @@ use std::{fmt, marker::PhantomData};
 
 use serde::{Deserialize, Deserializer, de};
 
-/// CBOR byte strings; a list of numbers would be 80 times slower.
+/// Serializes bytes as a CBOR byte string. A list of numbers would be 80 times slower.
 pub(super) mod cbor_bytes {
     use alloy_primitives::Bytes;
     use serde::{Deserialize, Deserializer, Serializer};
     use serde_bytes::ByteBuf;
 
-    pub(crate) fn serialize<S: Serializer>(bytes: &Bytes, s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_bytes(bytes)
+    pub(crate) fn serialize<S: Serializer>(
+        bytes: &Bytes,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(bytes)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
-        ByteBuf::deserialize(d).map(|bytes| Bytes::from(bytes.into_vec()))
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Bytes, D::Error> {
+        ByteBuf::deserialize(deserializer).map(|bytes| Bytes::from(bytes.into_vec()))
     }
 }
 
-/// Reads a list and stops at its bound: a few bytes per element must not grow into much memory.
-pub(super) fn bounded_list<'de, D, T, const MAX: usize>(d: D) -> Result<Vec<T>, D::Error>
+/// Deserializes a list, and fails as soon as it exceeds `MAX` elements. Without that limit,
+/// elements that take only a few bytes on the wire could fill a lot of memory.
+pub(super) fn bounded_list<'de, D, T, const MAX: usize>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
@@ -46,5 +52,5 @@ where
         }
     }
 
-    d.deserialize_seq(Visitor::<T, MAX>(PhantomData))
+    deserializer.deserialize_seq(Visitor::<T, MAX>(PhantomData))
 }

@@ -299,7 +299,7 @@ fn unknown_fields_are_skipped_within_bounds() {
 }
 
 #[tokio::test]
-async fn lists_stop_at_their_bound() {
+async fn lists_longer_than_their_bound_are_refused() {
     // 0x9a: a list with a length of four bytes; its elements are one byte each, and no blocks.
     let mut bytes = hex::decode("a166626c6f636b739a00100000").unwrap();
     bytes.extend_from_slice(&[0xa0; 1 << 20]);
@@ -484,7 +484,7 @@ proptest! {
 
     /// A flipped bit is rejected or gives another value, and never causes a panic.
     #[test]
-    fn damaged_records_never_pass_for_whole(at in any::<prop::sample::Index>(), bit in 0..8u8) {
+    fn a_damaged_record_never_decodes_to_the_original(at in any::<prop::sample::Index>(), bit in 0..8u8) {
         let proof = FinalityProof::Record(Box::new(record()));
         let mut bytes = borsh::to_vec(&proof).unwrap();
         let at = at.index(bytes.len());

@@ -38,7 +38,7 @@ fn record(bytes: usize) -> NetworkEvent {
 }
 
 #[test]
-fn waiting_records_are_bounded_and_given_back() {
+fn queued_record_bytes_are_bounded_and_released_on_receipt() {
     let metrics = Metrics::default();
     let (sender, mut events) = event_channel(metrics.clone());
     for round in 1..=2 {
@@ -74,7 +74,7 @@ fn transactions_never_displace_consensus() {
 }
 
 #[test]
-fn waiting_bytes_are_bounded_and_given_back() {
+fn queued_consensus_bytes_are_bounded_and_released_on_receipt() {
     let metrics = Metrics::default();
     let (sender, mut events) = event_channel(metrics.clone());
     let fits = MAX_QUEUED_CONSENSUS_BYTES / (4 << 20);

@@ -56,12 +56,12 @@ fn dials_back_off_between_their_bounds_and_begin_again_with_new_addresses() {
     let mut now = start;
     let mut pauses = Vec::new();
     for _ in 0..8 {
-        assert_eq!(peers.dials(now).len(), 1);
-        assert!(peers.dials(now).is_empty(), "one dial at a time");
+        assert_eq!(peers.take_due_dials(now).len(), 1);
+        assert!(peers.take_due_dials(now).is_empty(), "one dial at a time");
         peers.dial_failed(now, &key(1));
         let begin = now;
-        while peers.map[&key(1)].dial_due > now {
-            assert!(peers.dials(now).is_empty());
+        while peers.by_key[&key(1)].dial_due_at > now {
+            assert!(peers.take_due_dials(now).is_empty());
             now += Duration::from_millis(10);
         }
         pauses.push(now - begin);
@@ -74,12 +74,18 @@ fn dials_back_off_between_their_bounds_and_begin_again_with_new_addresses() {
         pauses[7] >= DIAL_BACKOFF_MAX && pauses[7] < DIAL_BACKOFF_MAX * 2,
         "{pauses:?}"
     );
-    peers.dials(now);
+    peers.take_due_dials(now);
     peers.dial_failed(now, &key(1));
     peers.set_allowed(now, &list(&[(1, &[A])]));
-    assert!(peers.dials(now).is_empty(), "the same list changes nothing");
+    assert!(
+        peers.take_due_dials(now).is_empty(),
+        "the same list changes nothing"
+    );
     peers.set_allowed(now, &list(&[(1, &[B])]));
-    assert_eq!(peers.dials(now), [(key(1), vec![B.parse().unwrap()])]);
+    assert_eq!(
+        peers.take_due_dials(now),
+        [(key(1), vec![B.parse().unwrap()])]
+    );
 }
 
 #[test]
@@ -89,20 +95,20 @@ fn a_peer_is_connected_after_status_and_pong_and_until_pongs_stop() {
     peers.set_allowed(start, &list(&[(1, &[A])]));
     peers.connected(start, &key(1), connection(1), None);
     peers.pong(start, &key(1), connection(1), Duration::from_millis(1));
-    assert_eq!(peers.changes(start), []);
+    assert_eq!(peers.take_changes(start), []);
     peers.status(start, 5, &key(1), status());
-    assert_eq!(peers.changes(start), [PeerChange::Connected(key(1))]);
-    assert_eq!(peers.changes(start + PONG_FRESH), []);
+    assert_eq!(peers.take_changes(start), [PeerChange::Connected(key(1))]);
+    assert_eq!(peers.take_changes(start + PONG_FRESH), []);
     let late = start + PONG_FRESH + Duration::from_millis(1);
-    assert_eq!(peers.changes(late), [PeerChange::Disconnected(key(1))]);
+    assert_eq!(peers.take_changes(late), [PeerChange::Disconnected(key(1))]);
     peers.pong(late, &key(1), connection(1), Duration::from_millis(1));
-    assert_eq!(peers.changes(late), [PeerChange::Connected(key(1))]);
+    assert_eq!(peers.take_changes(late), [PeerChange::Connected(key(1))]);
     peers.disconnected(late, &key(1), connection(1));
-    assert_eq!(peers.changes(late), [PeerChange::Disconnected(key(1))]);
+    assert_eq!(peers.take_changes(late), [PeerChange::Disconnected(key(1))]);
 }
 
 #[test]
-fn a_connection_without_pongs_is_gone_whatever_the_others_of_its_peer_give() {
+fn a_connection_without_pongs_is_closed_even_if_another_to_the_peer_works() {
     let start = Instant::now();
     let mut peers = peers(start);
     peers.set_allowed(start, &list(&[(1, &[A])]));
@@ -115,7 +121,7 @@ fn a_connection_without_pongs_is_gone_whatever_the_others_of_its_peer_give() {
     let due = start + PONG_OVERDUE;
     assert_eq!(peers.take_overdue(due), [connection(1)]);
     assert_eq!(peers.take_overdue(due), [], "once");
-    assert!(peers.dials(due).is_empty(), "the other one lives");
+    assert!(peers.take_due_dials(due).is_empty(), "the other one lives");
     assert!(peers.reaches_validator(&key(1)));
     // The library says later that it is closed.
     peers.disconnected(due, &key(1), connection(1));
@@ -126,7 +132,7 @@ fn a_connection_without_pongs_is_gone_whatever_the_others_of_its_peer_give() {
     );
     let again = early + PONG_OVERDUE + 2 * DIAL_BACKOFF_MIN;
     assert_eq!(
-        peers.dials(again).len(),
+        peers.take_due_dials(again).len(),
         1,
         "whether it is closed by then or not"
     );
@@ -140,28 +146,31 @@ fn statuses_are_exchanged_once_a_second_whichever_side_begins() {
     peers.connected(start, &key(1), connection(1), Some(A.parse().unwrap()));
     peers.connected(start, &key(2), connection(2), None);
     assert_eq!(
-        peers.statuses(start, |_| status()),
+        peers.take_due_statuses(start, |_| status()),
         [key(1)],
         "the dialling side begins"
     );
-    assert!(peers.statuses(start, |_| status()).is_empty());
+    assert!(peers.take_due_statuses(start, |_| status()).is_empty());
     peers.status(start, 5, &key(1), status());
     peers.status_closed(start, &key(1));
-    assert_eq!(peers.statuses(start + STATUS_DELAY, |_| status()), [key(2)]);
+    assert_eq!(
+        peers.take_due_statuses(start + STATUS_DELAY, |_| status()),
+        [key(2)]
+    );
     peers.status_closed(start + STATUS_DELAY, &key(2));
     assert_eq!(
-        peers.statuses(start + STATUS_DELAY * 2, |_| status()),
+        peers.take_due_statuses(start + STATUS_DELAY * 2, |_| status()),
         [key(2)],
         "again after a failure"
     );
     assert_eq!(
-        peers.statuses(start + STATUS_INTERVAL, |_| status()),
+        peers.take_due_statuses(start + STATUS_INTERVAL, |_| status()),
         [key(1)]
     );
 }
 
 #[test]
-fn the_allow_list_decides() {
+fn only_peers_on_the_allow_list_are_admitted() {
     let start = Instant::now();
     let mut peers = peers(start);
     let (added, removed) = peers.set_allowed(start, &list(&[(0, &[A]), (1, &[A]), (2, &[])]));
@@ -174,44 +183,47 @@ fn the_allow_list_decides() {
     );
     let (added, removed) = peers.set_allowed(start, &list(&[(2, &[]), (3, &["nonsense"])]));
     assert_eq!((added, removed), (vec![key(3)], vec![key(1)]));
-    assert!(!peers.admitted(start, &key(1)) && peers.admitted(start, &key(3)));
-    assert!(peers.dials(start).is_empty(), "no usable address");
+    assert!(!peers.is_admitted(start, &key(1)) && peers.is_admitted(start, &key(3)));
+    assert!(peers.take_due_dials(start).is_empty(), "no usable address");
     peers.learn(&key(9), std::iter::once(A.parse().unwrap()));
-    assert!(!peers.map.contains_key(&key(9)), "strangers leave no trace");
+    assert!(
+        !peers.by_key.contains_key(&key(9)),
+        "strangers leave no trace"
+    );
 }
 
 #[test]
-fn bans_end() {
+fn a_banned_peer_is_admitted_and_dialled_once_its_ban_expires() {
     let start = Instant::now();
     let mut peers = peers(start);
     peers.set_allowed(start, &list(&[(1, &[A])]));
     let ban = peers.charge(start, &key(1), Fault::WrongChain).unwrap();
-    assert!(!peers.admitted(start, &key(1)) && peers.dials(start).is_empty());
-    assert!(peers.admitted(start + ban, &key(1)));
-    assert_eq!(peers.dials(start + ban).len(), 1);
+    assert!(!peers.is_admitted(start, &key(1)) && peers.take_due_dials(start).is_empty());
+    assert!(peers.is_admitted(start + ban, &key(1)));
+    assert_eq!(peers.take_due_dials(start + ban).len(), 1);
 }
 
 #[test]
-fn what_was_learned_outlives_a_restart() {
+fn learned_addresses_survive_a_restart() {
     let start = Instant::now();
     let mut peers = peers(start);
     peers.set_allowed(start, &list(&[(1, &[])]));
-    peers.find(&key(1), "/ip4/10.0.0.9/tcp/9".parse().unwrap());
+    peers.learn_second_hand(&key(1), "/ip4/10.0.0.9/tcp/9".parse().unwrap());
     peers.connected(start, &key(1), connection(1), None);
     let own = [A, "/ip4/0.0.0.0/tcp/1", B].map(|text| text.parse().unwrap());
     peers.learn(&key(1), own.into_iter());
-    peers.find(&key(1), "/ip4/10.0.0.8/tcp/8".parse().unwrap());
+    peers.learn_second_hand(&key(1), "/ip4/10.0.0.8/tcp/8".parse().unwrap());
     peers.status(start, 77, &key(1), status());
     let book = peers.take_book().unwrap();
     assert!(peers.take_book().is_none());
     let mut again = Peers::new(key(0), start, 1, book);
     assert!(
-        again.dials(start).is_empty(),
+        again.take_due_dials(start).is_empty(),
         "in the book, but not allowed yet"
     );
     again.set_allowed(start, &list(&[(1, &[])]));
     let addresses = vec![A.parse().unwrap(), B.parse().unwrap()];
-    assert_eq!(again.dials(start), [(key(1), addresses)]);
+    assert_eq!(again.take_due_dials(start), [(key(1), addresses)]);
 }
 
 #[test]
@@ -223,7 +235,7 @@ fn too_many_addresses_are_left_out() {
         .collect();
     peers.set_allowed(start, &BTreeMap::from([(key(1), many.clone())]));
     peers.learn(&key(1), many.iter().map(|text| text.parse().unwrap()));
-    let (_, addresses) = peers.dials(start).pop().unwrap();
+    let (_, addresses) = peers.take_due_dials(start).pop().unwrap();
     assert_eq!(addresses.len(), MAX_ADDRESSES_PER_PEER);
 }
 
@@ -240,7 +252,7 @@ fn only_a_working_connection_that_its_peer_closes_is_evidence_of_an_exit() {
     };
     let after_redial = |peers: &mut Peers| {
         let now = late + DIAL_BACKOFF_MAX;
-        peers.dials(now);
+        peers.take_due_dials(now);
         peers.take_infos(now).unwrap()[0].closed_at
     };
 
@@ -287,13 +299,13 @@ fn resting(now: Instant) -> Peers {
 }
 
 #[test]
-fn an_exchange_is_skipped_only_while_it_would_bring_nothing() {
+fn a_status_exchange_is_skipped_only_while_both_sides_are_up_to_date() {
     let start = Instant::now();
     let due = start + STATUS_INTERVAL;
     let asks_after = |event: &dyn Fn(&mut Peers)| {
         let mut peers = resting(start);
         event(&mut peers);
-        !peers.statuses(due, |_| status()).is_empty()
+        !peers.take_due_statuses(due, |_| status()).is_empty()
     };
     assert!(!asks_after(&|_| {}));
     assert!(asks_after(&|peers| peers.set_pushes(&key(1), false)));
@@ -314,9 +326,12 @@ fn an_exchange_is_skipped_only_while_it_would_bring_nothing() {
         highest_vote_of_you: Some(vec![1_u8].into()),
         ..status()
     };
-    assert_eq!(resting(start).statuses(due, |_| voted.clone()), [key(1)]);
     assert_eq!(
-        resting(start).statuses(start + STATUS_TTL, |_| status()),
+        resting(start).take_due_statuses(due, |_| voted.clone()),
+        [key(1)]
+    );
+    assert_eq!(
+        resting(start).take_due_statuses(start + STATUS_TTL, |_| status()),
         [key(1)]
     );
 }
@@ -361,16 +376,16 @@ fn a_peer_that_may_be_gone_is_not_dialled_for_ever() {
     let mut dialled = Vec::new();
     for _ in 0..100 {
         now += 2 * DIAL_BACKOFF_MAX;
-        for (key, _) in peers.dials(now) {
+        for (key, _) in peers.take_due_dials(now) {
             peers.dial_failed(now, &key);
             dialled.push(key);
         }
     }
     let count = |seed| dialled.iter().filter(|one| **one == key(seed)).count();
     assert_eq!((count(1), count(2)), (10, 100));
-    assert!(peers.admitted(now, &key(1)));
+    assert!(peers.is_admitted(now, &key(1)));
     peers.set_optional(&BTreeSet::new());
-    assert_eq!(peers.dials(now + 2 * DIAL_BACKOFF_MAX).len(), 2);
+    assert_eq!(peers.take_due_dials(now + 2 * DIAL_BACKOFF_MAX).len(), 2);
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -378,9 +393,13 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Returns peers of which the only one has just answered its first ping.
 fn answering(now: Instant) -> Peers {
     let mut peers = resting(now);
-    assert_eq!(peers.pings(now), [], "the connection sends the first one");
+    assert_eq!(
+        peers.take_due_pings(now),
+        [],
+        "the connection sends the first one"
+    );
     peers.pong(now, &key(1), connection(1), Duration::ZERO);
-    assert_eq!(peers.changes(now), [PeerChange::Connected(key(1))]);
+    assert_eq!(peers.take_changes(now), [PeerChange::Connected(key(1))]);
     peers
 }
 
@@ -390,10 +409,14 @@ fn a_peer_without_heartbeats_is_pinged_every_second() {
     let mut peers = answering(now);
     for has_failed in [false, true, false] {
         assert!(peers.next_check(now + 5 * TICK) <= now + PING_INTERVAL);
-        assert_eq!(peers.pings(now + PING_INTERVAL - TICK), []);
+        assert_eq!(peers.take_due_pings(now + PING_INTERVAL - TICK), []);
         now += PING_INTERVAL;
-        assert_eq!(peers.pings(now), [(key(1), connection(1))]);
-        assert_eq!(peers.pings(now + PING_INTERVAL), [], "one at a time");
+        assert_eq!(peers.take_due_pings(now), [(key(1), connection(1))]);
+        assert_eq!(
+            peers.take_due_pings(now + PING_INTERVAL),
+            [],
+            "one at a time"
+        );
         match has_failed {
             true => peers.ping_failed(now, &key(1), connection(1)),
             false => peers.pong(now, &key(1), connection(1), Duration::ZERO),
@@ -408,11 +431,11 @@ fn heartbeats_replace_pings_and_their_end_is_noticed_as_soon() {
     for _ in 0..8 {
         now += SECOND;
         peers.heartbeat(now, &key(1));
-        assert_eq!(peers.pings(now + SECOND), []);
+        assert_eq!(peers.take_due_pings(now + SECOND), []);
         assert_eq!(peers.take_overdue(now + SECOND), []);
-        assert_eq!(peers.changes(now + SECOND), []);
+        assert_eq!(peers.take_changes(now + SECOND), []);
     }
-    assert_eq!(peers.pings(now + HEARTBEAT_LATE).len(), 1);
+    assert_eq!(peers.take_due_pings(now + HEARTBEAT_LATE).len(), 1);
     assert_eq!(peers.take_overdue(now + PONG_OVERDUE - TICK), []);
     assert_eq!(peers.take_overdue(now + PONG_OVERDUE), [connection(1)]);
 }
@@ -427,7 +450,7 @@ fn heartbeats_do_not_keep_a_connection_that_answers_no_ping() {
         assert!(now < start + PING_INTERVAL_MAX + PONG_OVERDUE);
         now += SECOND;
         peers.heartbeat(now, &key(1));
-        pinged.extend(peers.pings(now).iter().map(|_| now - start));
+        pinged.extend(peers.take_due_pings(now).iter().map(|_| now - start));
     }
     assert_eq!(pinged, [PING_INTERVAL_MAX]);
 }
@@ -439,7 +462,7 @@ fn a_heartbeat_proves_neither_of_two_connections() {
     peers.connected(start, &key(1), connection(2), None);
     peers.pong(start, &key(1), connection(2), Duration::ZERO);
     peers.heartbeat(start + SECOND, &key(1));
-    assert_eq!(peers.pings(start + SECOND).len(), 2);
+    assert_eq!(peers.take_due_pings(start + SECOND).len(), 2);
     assert_eq!(peers.take_overdue(start + PONG_OVERDUE).len(), 2);
 }
 
@@ -452,7 +475,7 @@ fn heartbeats_are_evidence_of_an_exit_unless_they_waited_for_a_paused_process() 
             peers.heartbeat(start + *second * SECOND, &key(1));
         }
         peers.closed_by_peer(start + 6 * SECOND, &key(1), connection(1));
-        peers.map[&key(1)].closed_at.is_some()
+        peers.by_key[&key(1)].closed_by_peer_at.is_some()
     };
     assert!(is_exit(&[1, 2, 3, 4, 5]));
     assert!(!is_exit(&[1, 6, 6, 6, 6]));
@@ -468,7 +491,7 @@ fn one_side_closes_the_second_connection_to_one_process_while_the_first_one_work
             peers.connected(start, &other, id, None);
             peers.pong(answered, &other, id, Duration::ZERO);
             if let Some(process) = process {
-                peers.named(&other, id, ProcessId([process; 8]));
+                peers.set_process(&other, id, ProcessId([process; 8]));
             }
         }
         let closed = peers.take_duplicates(start + 3 * SECOND);
@@ -489,10 +512,10 @@ fn heartbeats_need_announcements_from_release_0_5_and_a_relay_once_a_connection_
     let start = Instant::now();
     let mut peers = answering(start);
     assert!(!peers.relays_in_doubt(&key(1)));
-    peers.named(&key(1), connection(1), ProcessId([7; 8]));
+    peers.set_process(&key(1), connection(1), ProcessId([7; 8]));
     assert!(peers.relays_in_doubt(&key(1)));
-    assert!(peers.hears_all(start + HEARTBEAT_LATE + TICK));
-    assert!(!peers.hears_all(start + DOUBTED_AFTER + TICK));
+    assert!(peers.hears_all_validators(start + HEARTBEAT_LATE + TICK));
+    assert!(!peers.hears_all_validators(start + DOUBTED_AFTER + TICK));
 }
 
 #[test]
@@ -511,7 +534,7 @@ fn only_validators_must_be_reached_and_heard() {
         let found = (
             peers.validator_count(),
             peers.reaches_validator(&key(1)),
-            peers.hears_all(late),
+            peers.hears_all_validators(late),
         );
         assert_eq!(found, (count, is_reached, is_heard), "{validators:?}");
     }
@@ -531,7 +554,7 @@ fn observers_that_never_answer_do_not_delay_the_dial_of_a_validator() {
     for _ in 0..all.len().div_ceil(MAX_OBSERVER_DIALS) {
         let mut pending = Vec::new();
         for _ in 0..all.len() {
-            pending.extend(peers.dials(now).into_iter().map(|(key, _)| key));
+            pending.extend(peers.take_due_dials(now).into_iter().map(|(key, _)| key));
         }
         assert_eq!(
             (pending[0], pending.len()),
@@ -539,7 +562,11 @@ fn observers_that_never_answer_do_not_delay_the_dial_of_a_validator() {
         );
         peers.dial_failed(now, &validator);
         now += 2 * DIAL_BACKOFF_MAX;
-        assert_eq!(peers.dials(now).len(), 1, "room is left for the validator");
+        assert_eq!(
+            peers.take_due_dials(now).len(),
+            1,
+            "room is left for the validator"
+        );
         for key in pending {
             peers.dial_failed(now, &key);
             dialled.insert(key);

@@ -255,7 +255,7 @@ async fn still_serves(mut victim: Node) {
 
 /// Release 0.5 has the library's ping, as this peer does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ping_of_the_library_is_answered_and_answers() {
+async fn pings_interoperate_with_the_libp2p_behaviour() {
     let node = Node::start(1).await;
     let admitted = [(key(2).public(), Vec::new())];
     node.network.set_allowed(admitted.into()).await;
@@ -422,7 +422,7 @@ async fn rejected_messages_cost_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_is_not_let_in_is_cut_at_once() {
+async fn a_peer_that_is_not_allowed_is_disconnected_at_once() {
     let (host, guest) = (Node::start(1).await, Node::start(2).await);
     guest.allow(&[&host]).await;
     // Several attempts, none of which makes it a peer.

@@ -71,7 +71,7 @@ async fn gossip_goes_on_however_many_votes_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_accepted_messages_go_further() {
+async fn only_accepted_messages_are_relayed() {
     let a = Node::start(1).await;
     let (mut b, mut c) = (Node::start(2).await, Node::start(3).await);
     a.allow(&[&b]).await;

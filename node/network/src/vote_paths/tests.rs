@@ -108,7 +108,7 @@ fn a_peer_that_lacks_our_votes_gets_our_subscriptions_then_is_dialled_again() {
 }
 
 #[test]
-fn a_peer_whose_votes_are_missing_is_treated_alike() {
+fn the_path_to_a_peer_whose_votes_are_missing_is_repaired() {
     use RepairStep::{Announce, Reconnect};
     let mut world = World::new(4, 3);
     world.run(1);
@@ -151,7 +151,7 @@ fn votes_that_are_lost_on_an_idle_chain_are_missed_at_the_next_block() {
 }
 
 #[test]
-fn a_fresh_connection_has_its_time() {
+fn a_new_connection_gets_a_grace_period() {
     let mut world = World::new(4, 3);
     world.peer(2).missing_since = Some(world.start);
     world.peer(2).connected = false;
@@ -162,7 +162,7 @@ fn a_fresh_connection_has_its_time() {
 }
 
 #[test]
-fn an_old_status_shows_nothing() {
+fn an_old_status_is_no_evidence_of_a_lost_vote() {
     let mut world = World::new(4, 3);
     world.run(1);
     let old = world.now;
@@ -207,7 +207,7 @@ fn the_network_is_restarted_where_a_quorum_is_out_of_reach_and_not_more_often_th
 }
 
 #[test]
-fn who_is_gone_is_not_brought_back_by_a_restart() {
+fn disconnected_validators_alone_cause_no_restart() {
     let mut world = World::new(4, 3);
     for gone in [2, 3] {
         world.peer(gone).connected = false;
@@ -225,7 +225,7 @@ fn who_is_gone_is_not_brought_back_by_a_restart() {
 }
 
 #[test]
-fn the_jitter_is_each_nodes_own_and_bounded() {
+fn restart_jitter_differs_between_nodes_and_is_bounded() {
     let at = |seed| {
         let mut world = World::new(4, 3);
         world.paths = VotePaths::new(seed);

@@ -1,10 +1,12 @@
-//! The interface of the crate `futures-timer`, on the timers of tokio.
+//! A replacement for the crate `futures-timer`, built on tokio's timers.
 //!
-//! libp2p takes its timers from that crate, which has one thread for all of them and wakes it whenever one is set or
-//! dropped. Gossip sets one for each message and peer, so that a vote to three peers woke the thread six times. The
-//! timers of tokio belong to the runtime that polls them, which sets and drops them without waking anything.
+//! libp2p takes its timers from `futures-timer`, which runs them all on one thread and wakes that
+//! thread whenever a timer is set or dropped. Gossip sets a timer for each message and peer, so a
+//! vote to three peers would wake the thread six times. Tokio's timers belong to the runtime that
+//! polls them, which sets and drops them without waking anything.
 //!
-//! A [`Delay`] can be made anywhere, and is polled within a runtime of tokio, as all of libp2p is here.
+//! A [`Delay`] can be created anywhere, but must be polled within a tokio runtime, as all of libp2p
+//! is here.
 
 use std::{
     pin::Pin,
@@ -18,7 +20,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 #[derive(Debug)]
 pub struct Delay {
     deadline: Instant,
-    /// The timer of the runtime, from the first poll on.
+    /// Created at the first poll, because a tokio timer cannot be created outside a runtime.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -31,7 +33,7 @@ impl Delay {
         }
     }
 
-    /// Makes the future resolve after `duration` from now, also when it has resolved before.
+    /// Makes the future resolve after `duration` from now, even if it has already resolved.
     pub fn reset(&mut self, duration: Duration) {
         self.deadline = Instant::now() + duration;
         if let Some(timer) = &mut self.timer {

@@ -21,9 +21,10 @@ use crate::{
     params::{AddressParam, BlockParam, BoundedVec, Count, NumberOrTag, Params},
 };
 
-/// Most senders, and most receivers, of a filter (geth's bound for logs).
+/// The most senders, and the most receivers, in a filter (geth's bound for logs).
 const MAX_ADDRESSES: usize = 1_000;
 
+/// Returns the options that select the flat call tracer.
 pub(super) fn options() -> Options {
     let config = FlatCallConfig::default();
     Options::of(GethDebugTracingOptions::flat_call_tracer(config))
@@ -32,21 +33,24 @@ pub(super) fn options() -> Options {
 /// Writes flat traces as one list.
 pub(super) struct FlatList {
     answer: AnswerBuffer,
-    count: u64,
+    trace_count: u64,
 }
 
 impl FlatList {
     pub(super) fn begin(rpc: &RpcCall) -> Result<Self, RpcError> {
         let mut answer = rpc.answer();
         answer.push(b"[")?;
-        Ok(Self { answer, count: 0 })
+        Ok(Self {
+            answer,
+            trace_count: 0,
+        })
     }
 
     pub(super) fn push(&mut self, trace: &impl Serialize) -> Result<(), RpcError> {
-        if self.count > 0 {
+        if self.trace_count > 0 {
             self.answer.push(b",")?;
         }
-        self.count += 1;
+        self.trace_count += 1;
         self.answer.push_json(trace)
     }
 
@@ -56,6 +60,7 @@ impl FlatList {
     }
 }
 
+/// Returns the traces in a result of the flat call tracer, and none for any other tracer.
 pub(super) fn flat_traces(trace: GethTrace) -> Vec<LocalizedTransactionTrace> {
     match trace {
         GethTrace::FlatCallTracer(traces) => traces,
@@ -63,13 +68,14 @@ pub(super) fn flat_traces(trace: GethTrace) -> Vec<LocalizedTransactionTrace> {
     }
 }
 
-/// `trace_transaction`: `null` for an unknown one.
+/// Answers `trace_transaction`, with `null` for an unknown transaction.
 pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     let Some((height, index)) = rpc.find_transaction(hash)? else {
         return rpc.json(&Value::Null);
     };
     let stored = raw::block(rpc, BlockParam::Number(height))?;
     let before = Before::of(rpc, &stored, None)?;
+
     let mut list = FlatList::begin(rpc)?;
     let options = options();
     before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
@@ -81,11 +87,12 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     list.end()
 }
 
-/// `trace_block`: `null` for an unknown one. There are no rewards.
-pub(crate) fn block(rpc: &RpcCall, named: BlockParam) -> Answer {
-    let Some(stored) = rpc.block(named)? else {
+/// Answers `trace_block`, with `null` for an unknown block. There are no traces of block rewards.
+pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam) -> Answer {
+    let Some(stored) = rpc.block(block_id)? else {
         return rpc.json(&Value::Null);
     };
+
     let mut list = FlatList::begin(rpc)?;
     if stored.block.header.number > rpc.origin_height() {
         let before = Before::of(rpc, &stored, None)?;
@@ -100,6 +107,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam) -> Answer {
     list.end()
 }
 
+/// The parameter of `trace_filter` as clients send it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Description {
@@ -119,48 +127,57 @@ struct Description {
     count: Option<Count>,
 }
 
-/// `trace_filter`: traces of some blocks, by sender and receiver.
+/// A `trace_filter` request: the traces of a range of blocks, selected by sender and receiver.
 pub(crate) struct Filter {
-    blocks: (BlockParam, BlockParam),
-    wanted: TraceFilter,
-    after: u64,
-    count: u64,
+    from_block: BlockParam,
+    to_block: BlockParam,
+    address_filter: TraceFilter,
+    /// The number of matching traces to skip.
+    offset: u64,
+    max_traces: u64,
 }
 
 impl Filter {
-    /// Reads the parameter.
+    /// Parses the only parameter.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(1)?;
         let described: Description = params.object(0)?;
-        let block = |named: Option<NumberOrTag>| named.map_or_else(Default::default, |b| b.0);
+
+        let block_or_default =
+            |block: Option<NumberOrTag>| block.map_or_else(Default::default, |block| block.0);
         let addresses = |list: Option<BoundedVec<AddressParam, MAX_ADDRESSES>>| {
             let list = list.map(|list| list.0).unwrap_or_default();
             list.into_iter().map(|address| address.0).collect()
         };
+
         Ok(Self {
-            blocks: (block(described.from_block), block(described.to_block)),
-            wanted: TraceFilter::default()
+            from_block: block_or_default(described.from_block),
+            to_block: block_or_default(described.to_block),
+            address_filter: TraceFilter::default()
                 .from_address(addresses(described.from_address))
                 .to_address(addresses(described.to_address))
                 .mode(described.mode),
-            after: described.after.map_or(0, |after| after.0),
-            count: described.count.map_or(u64::MAX, |count| count.0),
+            offset: described.after.map_or(0, |after| after.0),
+            max_traces: described.count.map_or(u64::MAX, |count| count.0),
         })
     }
 
-    fn range(&self, rpc: &Rpc) -> Result<(u64, u64), RpcError> {
+    /// Returns the first and the last height to trace. Any tag stands for the head.
+    fn height_range(&self, rpc: &Rpc) -> Result<(u64, u64), RpcError> {
         let head = rpc.head_height();
-        let number = |block| match block {
+        let height_of = |block| match block {
             BlockParam::Number(number) => number,
             _ => head,
         };
-        let (from, to) = (number(self.blocks.0), number(self.blocks.1));
-        let wrong = |text: &str| Err(RpcError::invalid_params(text.into()));
+        let from = height_of(self.from_block);
+        let to = height_of(self.to_block);
+
+        let invalid = |text: &str| Err(RpcError::invalid_params(text.into()));
         if from > to {
-            return wrong("invalid block range params");
+            return invalid("invalid block range params");
         }
         if to > head {
-            return wrong("block range extends beyond current head block");
+            return invalid("block range extends beyond current head block");
         }
         rpc.check_origin(from)?;
         Ok((from, to))
@@ -168,16 +185,19 @@ impl Filter {
 
     /// Executes the blocks again, one by one, until there are enough traces.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
-        let (from, to) = self.range(rpc)?;
-        let matcher = self.wanted.matcher();
-        let mut left_out = self.after;
+        let (from, to) = self.height_range(rpc)?;
+        let matcher = self.address_filter.matcher();
+        let mut traces_to_skip = self.offset;
+
         let options = options();
-        // One for all blocks: the call as a whole pauses for half of its timeout at most.
+        // All blocks share one deadline, so that the whole call pauses for at most half of its
+        // timeout.
         let deadline = options.deadline(rpc);
+
         let mut list = FlatList::begin(rpc)?;
         for height in from.max(rpc.origin_height() + 1)..=to {
             rpc.call_deadline.check()?;
-            if list.count >= self.count {
+            if list.trace_count >= self.max_traces {
                 break;
             }
             let Some(stored) = rpc.block_at(height)? else {
@@ -186,18 +206,20 @@ impl Filter {
             if stored.block.transactions.is_empty() {
                 continue;
             }
+
             let before = Before::of(rpc, &stored, None)?;
             before.trace(rpc, &options, &deadline, 0, |_, trace| {
                 for trace in flat_traces(trace.result) {
-                    if list.count >= self.count {
+                    if list.trace_count >= self.max_traces {
                         return Ok(false);
                     }
                     if !matcher.matches(&trace.trace) {
                         continue;
                     }
-                    match left_out {
-                        0 => list.push(&trace)?,
-                        _ => left_out -= 1,
+                    if traces_to_skip > 0 {
+                        traces_to_skip -= 1;
+                    } else {
+                        list.push(&trace)?;
                     }
                 }
                 Ok(true)

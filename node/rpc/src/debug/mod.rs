@@ -1,4 +1,4 @@
-//! The `debug` and `trace` methods: what lies in blocks and state, and how transactions ran.
+//! The `debug` and `trace` methods: raw blocks, pages of the state, and transaction traces.
 
 pub(super) mod flat;
 pub(super) mod raw;

@@ -1,4 +1,4 @@
-//! Encoded blocks, headers, receipts.
+//! Blocks, headers and receipts in their binary encoding (`debug_getRaw*`).
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     Answer, Rpc, call::RpcCall, error::RpcError, eth::blocks::need_receipts, params::BlockParam,
 };
 
-/// The block that a `debug` method is about; an unknown one is an error there.
+/// Returns the block that a `debug` method names. These methods treat an unknown block as an error.
 pub(super) fn block(rpc: &Rpc, block: BlockParam) -> Result<Arc<StoredBlock>, RpcError> {
     rpc.block(block)?.ok_or_else(|| match block {
         BlockParam::Hash(hash) => rpc.not_found(format!("block {hash} not found")),
@@ -20,25 +20,28 @@ pub(super) fn block(rpc: &Rpc, block: BlockParam) -> Result<Arc<StoredBlock>, Rp
     })
 }
 
-/// `debug_getRawHeader`.
-pub(crate) fn raw_header(rpc: &RpcCall, named: BlockParam) -> Answer {
-    rpc.json(&Bytes::from(alloy_rlp::encode(
-        &block(rpc, named)?.block.header,
-    )))
+/// Answers `debug_getRawHeader`.
+pub(crate) fn raw_header(rpc: &RpcCall, block_id: BlockParam) -> Answer {
+    let stored = block(rpc, block_id)?;
+    rpc.json(&Bytes::from(alloy_rlp::encode(&stored.block.header)))
 }
 
-/// `debug_getRawBlock`: as Ethereum encodes it, so that the hashes in it can be recomputed.
-pub(crate) fn raw_block(rpc: &RpcCall, named: BlockParam) -> Answer {
-    let stored = block(rpc, named)?;
+/// Answers `debug_getRawBlock` in Ethereum's encoding, so that clients can recompute its hashes.
+pub(crate) fn raw_block(rpc: &RpcCall, block_id: BlockParam) -> Answer {
+    let stored = block(rpc, block_id)?;
     let bytes = ethereum_encoding(&stored.block.header, stored.block.raw_transactions());
     rpc.json(&Bytes::from(bytes))
 }
 
-/// `debug_getRawReceipts`.
-pub(crate) fn raw_receipts(rpc: &RpcCall, named: BlockParam) -> Answer {
-    let stored = block(rpc, named)?;
+/// Answers `debug_getRawReceipts`.
+pub(crate) fn raw_receipts(rpc: &RpcCall, block_id: BlockParam) -> Answer {
+    let stored = block(rpc, block_id)?;
     need_receipts(&stored)?;
-    let receipts = stored.receipts.iter();
-    let encoded = receipts.map(|receipt| Bytes::from(receipt.envelope().encoded_2718()));
-    rpc.json(&encoded.collect::<Vec<_>>())
+
+    let encoded: Vec<_> = stored
+        .receipts
+        .iter()
+        .map(|receipt| Bytes::from(receipt.envelope().encoded_2718()))
+        .collect();
+    rpc.json(&encoded)
 }

@@ -17,14 +17,14 @@ use crate::{
     params::{BlockParam, BoundedVec, Params},
 };
 
-/// Longest list of trace types: there are three.
+/// The longest list of trace types that is accepted. Only three types exist.
 const MAX_TYPES: usize = 3;
 
-/// The parts that a client asks for.
+/// The parts of a trace that a client asks for.
 pub(crate) struct TraceTypes(Vec<TraceType>);
 
 impl TraceTypes {
-    /// Reads the second parameter.
+    /// Parses the list of trace types, which is the second parameter.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         let types: BoundedVec<TraceType, MAX_TYPES> = params.required(1)?;
         if types.0.contains(&TraceType::VmTrace) {
@@ -41,29 +41,37 @@ impl TraceTypes {
         options
     }
 
+    /// Returns the call's output and the requested parts of its trace.
     fn select(&self, trace: Trace) -> TraceResults {
         let calls = flat_traces(trace.result);
-        let result = calls.first().and_then(|top| top.trace.result.as_ref());
+        let output = calls
+            .first()
+            .and_then(|top_call| top_call.trace.result.as_ref())
+            .map(|result| result.output().clone())
+            .unwrap_or_default();
+        let call_traces = if self.0.contains(&TraceType::Trace) {
+            calls.into_iter().map(|call| call.trace).collect()
+        } else {
+            Vec::new()
+        };
+
         TraceResults {
-            output: result
-                .map(|result| result.output().clone())
-                .unwrap_or_default(),
+            output,
             state_diff: trace.diff,
-            trace: match self.0.contains(&TraceType::Trace) {
-                true => calls.into_iter().map(|call| call.trace).collect(),
-                false => Vec::new(),
-            },
+            trace: call_traces,
             vm_trace: None,
         }
     }
 }
 
-/// `trace_replayBlockTransactions`: `null` for an unknown block.
-pub(crate) fn block(rpc: &RpcCall, named: BlockParam, types: &TraceTypes) -> Answer {
-    let Some(stored) = rpc.block(named)? else {
+/// Answers `trace_replayBlockTransactions`, with `null` for an unknown block.
+pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, types: &TraceTypes) -> Answer {
+    let Some(stored) = rpc.block(block_id)? else {
         return rpc.json(&Value::Null);
     };
-    let (transactions, options) = (&stored.block.transactions, types.options());
+    let transactions = &stored.block.transactions;
+    let options = types.options();
+
     let mut list = FlatList::begin(rpc)?;
     if !transactions.is_empty() {
         let before = Before::of(rpc, &stored, None)?;
@@ -78,14 +86,17 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam, types: &TraceTypes) -> Ans
     list.end()
 }
 
-/// `trace_replayTransaction`: `null` for an unknown one. As in Besu, the result names the transaction.
+/// Answers `trace_replayTransaction`, with `null` for an unknown transaction. As in Besu, the
+/// result includes the transaction's hash.
 pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, types: &TraceTypes) -> Answer {
     let Some((height, index)) = rpc.find_transaction(hash)? else {
         return rpc.json(&Value::Null);
     };
     let stored = raw::block(rpc, BlockParam::Number(height))?;
     let before = Before::of(rpc, &stored, None)?;
-    let (options, mut answer) = (types.options(), rpc.answer());
+    let options = types.options();
+
+    let mut answer = rpc.answer();
     before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
         answer.push_json(&TraceResultsWithTransactionHash {
             full_trace: types.select(trace),
@@ -96,19 +107,20 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, types: &TraceTypes) -> Ans
     Ok(answer)
 }
 
-/// `trace_call`.
+/// A `trace_call` request.
 pub(crate) struct AdHocCall {
     call: TracedCall,
     types: TraceTypes,
 }
 
 impl AdHocCall {
-    /// Reads the parameters.
+    /// Parses the parameters: the call, the trace types and the block.
     pub(crate) fn read(rpc: &Rpc, params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let description: Description = params.object(0)?;
         let types = TraceTypes::read(params)?;
         let block = params.optional(2)?.unwrap_or_default();
+
         let request = description.into_request(rpc.chain().spec().chain_id())?;
         let call = TracedCall::new(request, block, types.options());
         Ok(Self { call, types })

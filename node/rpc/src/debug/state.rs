@@ -1,7 +1,7 @@
 //! Pages of the state (`debug_accountRange`, `debug_storageRangeAt`).
 //!
-//! The state is keyed by hashes, and the node keeps no preimages: accounts and slots appear under the hash of their address
-//! or key, as in a geth without preimages.
+//! The state is keyed by hashes, and the node keeps no preimages: accounts and slots appear under
+//! the hash of their address or key, as in a geth without preimages.
 
 use std::collections::BTreeMap;
 
@@ -20,25 +20,25 @@ use crate::{
     params::{AddressParam, BlockParam, Count, Data, Params},
 };
 
-/// Most accounts in an answer (geth's bound).
+/// The most accounts in an answer (geth's bound).
 const MAX_ACCOUNTS: usize = 256;
-/// Most slots in an answer.
+/// The most slots in an answer.
 const MAX_SLOTS: u64 = 1_024;
 
-/// A key from which a page begins: up to 32 bytes, of which the first are given.
-fn start(Data(bytes): &Data) -> B256 {
+/// Returns the key at which a page starts: the given bytes, cut or padded with zeros to 32.
+fn start_key(Data(bytes): &Data) -> B256 {
     let mut key = B256::ZERO;
     let length = bytes.len().min(32);
     key[..length].copy_from_slice(&bytes[..length]);
     key
 }
 
-/// `debug_accountRange`.
+/// A `debug_accountRange` request.
 pub(crate) struct Accounts {
     block: BlockParam,
-    start: B256,
-    count: usize,
-    with_code: bool,
+    start_key: B256,
+    max_accounts: usize,
+    includes_code: bool,
 }
 
 #[derive(Serialize)]
@@ -62,45 +62,51 @@ struct AccountPage {
 }
 
 impl Accounts {
-    /// Reads the parameters: block, first key, number, and whether code, storage and accounts without an address are to be
-    /// left out. Storage is never part of the answer, and all accounts are without an address.
+    /// Parses the parameters: the block, the first key, the number of accounts, and three flags
+    /// that leave out code, storage, and accounts whose address is unknown.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(6)?;
-        let first: Option<Data> = params.optional(1)?;
-        let wanted: i64 = params.optional(2)?.unwrap_or_default();
-        let count = usize::try_from(wanted).unwrap_or_default();
-        for flag in [4, 5] {
-            params.optional::<bool>(flag)?;
+        let key_prefix: Option<Data> = params.optional(1)?;
+
+        let requested_count: i64 = params.optional(2)?.unwrap_or_default();
+        let max_accounts = usize::try_from(requested_count)
+            .ok()
+            .filter(|count| (1..=MAX_ACCOUNTS).contains(count))
+            .unwrap_or(MAX_ACCOUNTS);
+
+        // The last two flags are validated but ignored: the answer never includes storage, and no
+        // account's address is known.
+        for flag_index in [4, 5] {
+            params.optional::<bool>(flag_index)?;
         }
+
         Ok(Self {
             block: params.required(0)?,
-            start: first.as_ref().map(start).unwrap_or_default(),
-            count: if (1..=MAX_ACCOUNTS).contains(&count) {
-                count
-            } else {
-                MAX_ACCOUNTS
-            },
-            with_code: !params.optional(3)?.unwrap_or(false),
+            start_key: key_prefix.as_ref().map(start_key).unwrap_or_default(),
+            max_accounts,
+            includes_code: !params.optional(3)?.unwrap_or(false),
         })
     }
 
-    /// Reads the accounts.
+    /// Returns the page of accounts.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let view = rpc.view(self.block)?;
-        let failed = |error| rpc.state_failed(&view, error);
-        let (found, next) =
-            accounts_page(view.state.as_ref(), self.start, self.count).map_err(failed)?;
+        let state_error = |error| rpc.state_failed(&view, error);
+        let (found, next) = accounts_page(view.state.as_ref(), self.start_key, self.max_accounts)
+            .map_err(state_error)?;
+
         let mut accounts = BTreeMap::new();
         let memory = rpc.memory();
         for (key, account) in found {
             let mut code = None;
-            if self.with_code && account.has_code() {
-                code = view.state.code(&account.code_hash).map_err(failed)?;
+            if self.includes_code && account.has_code() {
+                code = view.state.code(&account.code_hash).map_err(state_error)?;
                 let length = code.as_ref().map_or(0, |code| code.len());
                 if !memory.take(length) {
                     return Err(memory.refusal());
                 }
             }
+
             let entry = AccountEntry {
                 balance: account.balance.to_string(),
                 nonce: account.nonce,
@@ -111,6 +117,7 @@ impl Accounts {
             };
             accounts.insert(format!("pre({key})"), entry);
         }
+
         rpc.json(&AccountPage {
             root: hex::encode(view.header.state_root),
             accounts,
@@ -119,18 +126,19 @@ impl Accounts {
     }
 }
 
-/// `debug_storageRangeAt`.
+/// A `debug_storageRangeAt` request.
 pub(crate) struct Storage {
     block: BlockParam,
-    index: usize,
+    /// The storage is read as it was just before the block's transaction at this index.
+    transaction_index: usize,
     address: Address,
-    start: B256,
-    count: usize,
+    start_key: B256,
+    max_slots: usize,
 }
 
 #[derive(Serialize)]
 struct SlotEntry {
-    /// Unknown, see above.
+    /// Always `None`, because the node keeps only the hashes of keys.
     key: Option<B256>,
     value: B256,
 }
@@ -143,29 +151,33 @@ struct SlotPage {
 }
 
 impl Storage {
-    /// Reads the parameters: block, number of its transactions that have run, account, first key, number of slots.
+    /// Parses the parameters: the block, the number of its transactions that have run, the account,
+    /// the first key, and the number of slots.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(5)?;
-        let (Count(index), Count(count)) = (params.required(1)?, params.required(4)?);
+        let Count(index) = params.required(1)?;
+        let Count(count) = params.required(4)?;
         let AddressParam(address) = params.required(2)?;
         Ok(Self {
             block: params.required(0)?,
-            index: usize::try_from(index).unwrap_or(usize::MAX),
+            transaction_index: usize::try_from(index).unwrap_or(usize::MAX),
             address,
-            start: start(&params.required(3)?),
-            count: usize::try_from(count.min(MAX_SLOTS)).unwrap_or_default(),
+            start_key: start_key(&params.required(3)?),
+            max_slots: usize::try_from(count.min(MAX_SLOTS)).unwrap_or_default(),
         })
     }
 
-    /// Reads the slots.
+    /// Returns the page of slots.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let stored = raw::block(rpc, self.block)?;
         let before = traces::Before::of(rpc, &stored, None)?;
-        let diff = before.diff_after(rpc, self.index)?;
+        let diff = before.diff_after(rpc, self.transaction_index)?;
         let state = Overlay::new(before.view.state.as_ref(), &diff);
+
         let account = account_key(&self.address);
-        let page = slots_page(&state, &account, self.start, self.count);
-        let (found, next_key) = page.map_err(|error| rpc.state_failed(&before.view, error))?;
+        let (found, next_key) = slots_page(&state, &account, self.start_key, self.max_slots)
+            .map_err(|error| rpc.state_failed(&before.view, error))?;
+
         let slots = found.into_iter().map(|(slot, value)| {
             let value = value.into();
             (slot, SlotEntry { key: None, value })

@@ -1,8 +1,8 @@
-//! How transactions ran, as geth's tracers report it.
+//! Transaction traces in the formats of geth's tracers.
 //!
-//! The node keeps no traces. A block is executed again on the state before it, which exists for the newest blocks; `reexec`
-//! cannot reach further back. A trace ends when a call's time is over or its memory is used up, which belongs to the budget
-//! for answers.
+//! The node stores no traces. It executes the block again on the state before it, which exists for
+//! the newest blocks; geth's `reexec` option cannot reach further back. A trace is aborted when the
+//! call times out or runs out of memory. That memory comes from the budget that all answers share.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     call::RpcCall,
     error::RpcError,
     eth::{
-        calls::refused,
+        calls::call_error,
         request::{AccountOverrides, BlockOverrides, Description, state_overrides},
     },
     params::{BlockParam, Count, Params, Quantity},
@@ -35,23 +35,27 @@ use crate::{
     yielding::Yielding,
 };
 
-/// How far back geth looks for a state by default; repeated in its error.
+/// How many blocks back geth looks for a state by default. Only the error message uses it.
 const DEFAULT_REEXEC: u64 = 128;
-/// Longest duration, bytes: the longest that Go prints, `2562047h47m16.854775807s`. `humantime` panics on a sum of exactly
-/// 2^64 seconds, which takes more digits.
+/// The length of the longest duration that Go prints, `2562047h47m16.854775807s`. The limit also
+/// avoids a panic of `humantime` on a sum of exactly 2^64 seconds, which takes more digits.
 const MAX_DURATION_BYTES: usize = 24;
 
 /// Parses a duration such as `1m30s`.
-fn duration(text: &str) -> Result<Duration, RpcError> {
-    let short = Some(text).filter(|text| text.len() <= MAX_DURATION_BYTES);
-    let parsed = short.and_then(|text| humantime::parse_duration(text).ok());
+fn parse_duration(text: &str) -> Result<Duration, RpcError> {
+    let parsed = if text.len() <= MAX_DURATION_BYTES {
+        humantime::parse_duration(text).ok()
+    } else {
+        None
+    };
+
     parsed.ok_or_else(|| {
         let text: String = text.chars().take(64).collect();
         RpcError::server(format!("time: invalid duration {text:?}"))
     })
 }
 
-/// geth's options beside those of the tracer.
+/// The options of geth's trace methods that do not configure the tracer itself.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct MoreOptions {
@@ -66,13 +70,13 @@ struct MoreOptions {
 pub(crate) struct Options {
     tracer: GethDebugTracingOptions,
     timeout: Option<Duration>,
-    more: MoreOptions,
-    /// Whether each trace comes with what its transaction changed.
+    extra: MoreOptions,
+    /// Whether each trace includes the state changes of its transaction.
     pub(super) has_diff: bool,
 }
 
 impl Options {
-    /// A trace with this tracer.
+    /// Returns the default options with the given tracer.
     pub(crate) fn of(tracer: GethDebugTracingOptions) -> Self {
         Self {
             tracer,
@@ -80,31 +84,34 @@ impl Options {
         }
     }
 
-    /// Reads the options at one place of the parameters.
+    /// Parses the options in the parameter at `index`.
     pub(crate) fn read(params: &Params<'_>, index: usize) -> Result<Self, RpcError> {
         let tracer: GethDebugTracingOptions = params.optional_object(index)?.unwrap_or_default();
-        let timeout = tracer.timeout.as_deref().map(duration).transpose()?;
+        let timeout = tracer.timeout.as_deref().map(parse_duration).transpose()?;
         Ok(Self {
             tracer,
             timeout,
-            more: params.optional_object(index)?.unwrap_or_default(),
+            extra: params.optional_object(index)?.unwrap_or_default(),
             has_diff: false,
         })
     }
 
-    /// Returns the time limit of a trace that starts now. Other threads may take half of its timeout.
+    /// Returns the time limit of a trace that starts now. The trace may spend up to half of its
+    /// timeout yielding to other threads.
     pub(crate) fn deadline(&self, rpc: &RpcCall) -> Yielding {
-        let most = rpc.limits().call_timeout;
-        let timeout = self.timeout.map_or(most, |timeout| timeout.min(most));
+        let max_timeout = rpc.limits().call_timeout;
+        let timeout = self
+            .timeout
+            .map_or(max_timeout, |timeout| timeout.min(max_timeout));
         Yielding::new(rpc.call_deadline.within(timeout), timeout / 2)
     }
 }
 
-/// A tracer's result, and the struct logs that were streamed beside it.
+/// A tracer's result, and the struct logs (one per EVM step) that were serialized while it ran.
 pub(crate) struct Trace {
     pub(crate) result: GethTrace,
     pub(super) diff: Option<parity::StateDiff>,
-    steps: AnswerBuffer,
+    struct_logs: AnswerBuffer,
 }
 
 impl Trace {
@@ -114,11 +121,11 @@ impl Trace {
         diff: Option<parity::StateDiff>,
         memory: &GrowingMemory,
     ) -> Self {
-        let steps = memory.swap_steps(rpc.answer());
+        let struct_logs = memory.swap_steps(rpc.answer());
         Self {
             result,
             diff,
-            steps,
+            struct_logs,
         }
     }
 
@@ -126,11 +133,14 @@ impl Trace {
         let GethTrace::Default(frame) = self.result else {
             return answer.push_json(&self.result);
         };
-        let (gas, failed) = (frame.gas, frame.failed);
+
+        // The default tracer's struct logs are JSON already, so write the object around them.
+        let gas = frame.gas;
+        let failed = frame.failed;
         answer.push(format!(r#"{{"gas":{gas},"failed":{failed},"returnValue":"#).as_bytes())?;
         answer.push_json(&frame.return_value)?;
         answer.push(br#","structLogs":["#)?;
-        answer.append(self.steps)?;
+        answer.append(self.struct_logs)?;
         answer.push(b"]}")
     }
 }
@@ -138,7 +148,7 @@ impl Trace {
 /// A block, and the state before it.
 pub(crate) struct Before {
     stored: Arc<StoredBlock>,
-    /// The block below; for the origin, the block itself.
+    /// The header and state of the parent block, or of the block itself if it is the genesis.
     pub(super) view: View,
 }
 
@@ -150,13 +160,16 @@ impl Before {
         reexec: Option<&Count>,
     ) -> Result<Self, RpcError> {
         let height = stored.block.header.number;
-        let parent = height.checked_sub(1);
-        let parent = parent.ok_or_else(|| RpcError::server("genesis is not traceable".into()))?;
-        // To clients, an origin above 0 is an empty block amid the history: it has the same state before and after.
+        let parent = height
+            .checked_sub(1)
+            .ok_or_else(|| RpcError::server("genesis is not traceable".into()))?;
+        // If the chain continues another one, its genesis is above height 0. Clients see it as an
+        // empty block within the history, whose state is the same before and after.
         let parent = parent.max(rpc.origin_height());
+
         let view = rpc.view(BlockParam::Number(parent)).map_err(|mut error| {
             let reexec = reexec.map_or(DEFAULT_REEXEC, |Count(blocks)| *blocks);
-            // Its reason stays: another node may hold the block.
+            // Change only the message and keep the error's reason: another node may hold the block.
             error.message = format!(
                 "required historical state unavailable (reexec={reexec}): {}",
                 error.message
@@ -169,37 +182,41 @@ impl Before {
         })
     }
 
-    fn failed(&self, rpc: &Rpc, memory: &GrowingMemory, error: TraceError) -> RpcError {
-        failed(rpc, &self.view, memory, error)
-    }
-
-    /// Executes the block, and passes the trace of each transaction from `from` on to `each` until that returns `false`.
+    /// Executes the block, and passes the index and trace of each transaction from `first_index` on
+    /// to `on_trace`. Stops when `on_trace` returns `false`.
     pub(crate) fn trace(
         &self,
         rpc: &RpcCall,
         options: &Options,
         deadline: &Yielding,
-        from: usize,
-        mut each: impl FnMut(usize, Trace) -> Result<bool, RpcError>,
+        first_index: usize,
+        mut on_trace: impl FnMut(usize, Trace) -> Result<bool, RpcError>,
     ) -> Result<(), RpcError> {
         let memory = rpc.memory();
-        let failed = |error| self.failed(rpc, &memory, error);
+        let to_rpc_error = |error| trace_error(rpc, &self.view, &memory, error);
         let limits = TraceLimits {
             time: deadline,
             memory: &memory,
         };
+
         let header = (&self.stored.block.header, self.stored.hash);
-        let (spec, state) = (rpc.chain().spec(), self.view.state.as_ref());
-        let replay = Replay::new(spec, header, state, options.tracer.clone(), limits);
-        let mut replay = replay.map_err(failed)?;
+        let spec = rpc.chain().spec();
+        let state = self.view.state.as_ref();
+        let mut replay = Replay::new(spec, header, state, options.tracer.clone(), limits)
+            .map_err(to_rpc_error)?;
+
         for (index, tx) in self.stored.block.transactions.iter().enumerate() {
-            if index < from {
-                replay.skip(tx).map_err(failed)?;
+            if index < first_index {
+                replay.skip(tx).map_err(to_rpc_error)?;
                 continue;
             }
+
             let mut diff = options.has_diff.then(parity::StateDiff::default);
-            let trace = replay.trace_with_diff(tx, diff.as_mut()).map_err(failed)?;
-            if !each(index, Trace::new(rpc, trace, diff, &memory))? {
+            let trace = replay
+                .trace_with_diff(tx, diff.as_mut())
+                .map_err(to_rpc_error)?;
+            let should_continue = on_trace(index, Trace::new(rpc, trace, diff, &memory))?;
+            if !should_continue {
                 break;
             }
             memory.clear();
@@ -207,7 +224,7 @@ impl Before {
         Ok(())
     }
 
-    /// What the first `count` transactions of the block change.
+    /// Returns the state changes of the block's first `count` transactions.
     pub(super) fn diff_after(&self, rpc: &RpcCall, count: usize) -> Result<StateDiff, RpcError> {
         let transactions = &self.stored.block.transactions;
         let Some(transactions) = transactions.get(..count) else {
@@ -216,28 +233,33 @@ impl Before {
                 self.stored.hash
             )));
         };
+
         let memory = rpc.memory();
-        let failed = |error| self.failed(rpc, &memory, error);
+        let to_rpc_error = |error| trace_error(rpc, &self.view, &memory, error);
         let limits = TraceLimits {
             time: rpc,
             memory: &memory,
         };
+
         let header = (&self.stored.block.header, self.stored.hash);
         let tracer = GethDebugTracingOptions::new_tracer(GethDebugBuiltInTracerType::NoopTracer);
-        let (spec, state) = (rpc.chain().spec(), self.view.state.as_ref());
-        let mut replay = Replay::new(spec, header, state, tracer, limits).map_err(failed)?;
+        let spec = rpc.chain().spec();
+        let state = self.view.state.as_ref();
+        let mut replay = Replay::new(spec, header, state, tracer, limits).map_err(to_rpc_error)?;
+
         for tx in transactions {
-            replay.skip(tx).map_err(failed)?;
+            replay.skip(tx).map_err(to_rpc_error)?;
         }
         Ok(replay.diff())
     }
 }
 
-fn failed(rpc: &Rpc, view: &View, memory: &GrowingMemory, error: TraceError) -> RpcError {
+/// Returns the JSON-RPC error for a trace that failed.
+fn trace_error(rpc: &Rpc, view: &View, memory: &GrowingMemory, error: TraceError) -> RpcError {
     match error {
         TraceError::TooLarge => memory.refusal(),
         TraceError::State(cause) => rpc.state_failed(view, cause),
-        TraceError::Call(error) => refused(rpc, view, error),
+        TraceError::Call(error) => call_error(rpc, view, error),
         error => RpcError::server(error.to_string()),
     }
 }
@@ -249,10 +271,10 @@ pub(crate) fn locate(rpc: &Rpc, hash: &B256) -> Result<(Arc<StoredBlock>, usize)
     Ok((raw::block(rpc, BlockParam::Number(height))?, index))
 }
 
-/// `debug_traceTransaction`.
+/// Answers `debug_traceTransaction`.
 pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answer {
     let (stored, index) = locate(rpc, hash)?;
-    let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
+    let before = Before::of(rpc, &stored, options.extra.reexec.as_ref())?;
     let mut answer = rpc.answer();
     before.trace(rpc, options, &options.deadline(rpc), index, |_, trace| {
         trace.write(&mut answer)?;
@@ -261,15 +283,17 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answ
     Ok(answer)
 }
 
-/// `debug_traceBlockByNumber`, `debug_traceBlockByHash`.
-pub(crate) fn block(rpc: &RpcCall, named: BlockParam, options: &Options) -> Answer {
-    let stored = raw::block(rpc, named)?;
+/// Answers `debug_traceBlockByNumber` and `debug_traceBlockByHash`.
+pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, options: &Options) -> Answer {
+    let stored = raw::block(rpc, block_id)?;
+
+    // A genesis block above height 0 is empty. Answer without its state, which may be pruned.
     let origin = rpc.origin_height();
-    // It needs no state, which may be pruned.
     if origin > 0 && stored.block.header.number == origin {
         return rpc.json::<[()]>(&[]);
     }
-    let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
+
+    let before = Before::of(rpc, &stored, options.extra.reexec.as_ref())?;
     let mut answer = rpc.answer();
     answer.push(b"[")?;
     before.trace(rpc, options, &options.deadline(rpc), 0, |index, trace| {
@@ -287,7 +311,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam, options: &Options) -> Answ
     Ok(answer)
 }
 
-/// `debug_traceCall`.
+/// A call to trace, as `debug_traceCall` and `trace_call` request it.
 pub(crate) struct TracedCall {
     request: CallRequest,
     block: BlockParam,
@@ -296,7 +320,7 @@ pub(crate) struct TracedCall {
 }
 
 impl TracedCall {
-    /// A call without overrides.
+    /// Creates a call without overrides.
     pub(super) fn new(request: CallRequest, block: BlockParam, options: Options) -> Self {
         Self {
             request,
@@ -306,12 +330,12 @@ impl TracedCall {
         }
     }
 
-    /// Reads the parameters.
+    /// Parses the parameters of `debug_traceCall`.
     pub(crate) fn read(rpc: &Rpc, params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let description: Description = params.object(0)?;
         let mut options = Options::read(params, 2)?;
-        let overrides = options.more.state_overrides.take().unwrap_or_default();
+        let overrides = options.extra.state_overrides.take().unwrap_or_default();
         Ok(Self {
             request: description.into_request(rpc.chain().spec().chain_id())?,
             block: params.optional(1)?.unwrap_or_default(),
@@ -333,18 +357,21 @@ impl TracedCall {
 
     /// Traces the call on the state after the block, or after some of its transactions.
     pub(super) fn run(&self, rpc: &RpcCall) -> Result<Trace, RpcError> {
-        let more = &self.options.more;
+        let extra = &self.options.extra;
         let mut view = rpc.view(self.block)?;
-        crate::eth::fees::honour_quote(rpc, &mut view, &self.request)?;
-        let header = match &more.block_overrides {
+        crate::eth::fees::honour_quoted_base_fee(rpc, &mut view, &self.request)?;
+        let header = match &extra.block_overrides {
             Some(overrides) => overrides.apply(&view.header)?,
             None => view.header.clone(),
         };
-        let Some(Quantity(index)) = more.tx_index else {
+
+        let Some(Quantity(index)) = extra.tx_index else {
             return self.trace(rpc, &view, &header, view.state.as_ref());
         };
+
+        // With `txIndex`, the call sees only the changes of the transactions before that index.
         let stored = raw::block(rpc, self.block)?;
-        let before = Before::of(rpc, &stored, more.reexec.as_ref())?;
+        let before = Before::of(rpc, &stored, extra.reexec.as_ref())?;
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let diff = before.diff_after(rpc, index)?;
         let state = Overlay::new(before.view.state.as_ref(), &diff);
@@ -358,11 +385,13 @@ impl TracedCall {
         header: &Header,
         state: &dyn FlatState,
     ) -> Result<Trace, RpcError> {
-        let (deadline, memory) = (self.options.deadline(rpc), rpc.memory());
+        let deadline = self.options.deadline(rpc);
+        let memory = rpc.memory();
         let limits = TraceLimits {
             time: &deadline,
             memory: &memory,
         };
+
         let mut diff = self.options.has_diff.then(parity::StateDiff::default);
         let trace = trace_call(
             rpc.chain().spec(),
@@ -374,8 +403,8 @@ impl TracedCall {
             self.options.tracer.clone(),
             limits,
             diff.as_mut(),
-        );
-        let trace = trace.map_err(|error| failed(rpc, view, &memory, error))?;
+        )
+        .map_err(|error| trace_error(rpc, view, &memory, error))?;
         Ok(Trace::new(rpc, trace, diff, &memory))
     }
 }

@@ -1,8 +1,9 @@
-//! Asks the chain's account rules before a client's transaction enters the pool.
+//! Checks a client's transaction against the chain's account rules before it enters the txpool.
 //!
 //! Nobody pays for the check of a transaction that is then refused, and a rule may burn all its
-//! gas. So that gas is limited for each sender. Where gas is free, new senders cost nothing either,
-//! so it is also limited for each client, as long as its senders are new to the chain.
+//! gas. This unpaid gas is therefore limited per sender. Where gas is free, new senders cost
+//! nothing either, so unpaid gas is also limited per client. The client's limit blocks only senders
+//! that are new to the chain.
 
 use std::{
     collections::HashMap,
@@ -15,50 +16,51 @@ use axolotl_ledger::{Role, Transaction, execution::MAX_RULE_GAS};
 use axolotl_shares::ClientPath;
 use axolotl_txpool::SenderState;
 
-use super::send::refused;
+use super::send::invalid_transaction_error;
 use crate::{call::RpcCall, error::RpcError};
 
-/// Time after which unpaid gas is forgotten. That also bounds the memory for it.
+/// The time after which unpaid gas is forgotten. It also bounds the memory of [`UnpaidGas`].
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Unpaid gas of a sender in a window: three refusals by the slowest rule, and dozens by a usual one.
-const MAX_GAS_OF_SENDER: u64 = 3 * MAX_RULE_GAS;
+/// A sender's limit per window: three refusals by the slowest rule, or dozens by a typical rule.
+const MAX_UNPAID_GAS_PER_SENDER: u64 = 3 * MAX_RULE_GAS;
 
-/// The same for a client.
-const MAX_GAS_OF_CLIENT: u64 = 20 * MAX_RULE_GAS;
+/// A client's limit per window.
+const MAX_UNPAID_GAS_PER_CLIENT: u64 = 20 * MAX_RULE_GAS;
 
-/// The same for all clients behind one connection's address, which can make up any number of them.
-const MAX_GAS_OF_ADDRESS: u64 = 100 * MAX_RULE_GAS;
+/// The limit per window that all clients behind one connection's address share, because a
+/// connection can claim to forward for any number of clients.
+const MAX_UNPAID_GAS_PER_CONNECTION_ADDRESS: u64 = 100 * MAX_RULE_GAS;
 
-/// What a check costs beside the rule's own gas: about as much time as this much gas buys.
+/// The fixed cost of a check on top of the rule's own gas, as the gas that takes about as long.
 const OVERHEAD_GAS: u64 = 10_000;
 
-/// Whose transactions have caused checks.
+/// A party to which unpaid gas is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Origin {
     Sender(Address),
     Client(ClientPath),
     /// All clients behind the first hop of this path.
-    Address(ClientPath),
+    ConnectionAddress(ClientPath),
 }
 
 /// The gas of the checks of refused transactions in the current window.
 #[derive(Debug, Default)]
 pub(crate) struct UnpaidGas {
     window_ends_at: Option<Instant>,
-    by_origin: HashMap<Origin, u64>,
+    gas_by_origin: HashMap<Origin, u64>,
 }
 
 impl UnpaidGas {
     fn add(&mut self, now: Instant, sender: Address, client: ClientPath, gas: u64) {
-        if !self.is_current(now) {
+        if !self.is_window_open(now) {
             self.window_ends_at = Some(now + WINDOW);
-            self.by_origin.clear();
+            self.gas_by_origin.clear();
         }
 
-        let address = Origin::Address(client.prefix(1));
+        let address = Origin::ConnectionAddress(client.prefix(1));
         for origin in [Origin::Sender(sender), Origin::Client(client), address] {
-            *self.by_origin.entry(origin).or_default() += gas + OVERHEAD_GAS;
+            *self.gas_by_origin.entry(origin).or_default() += gas + OVERHEAD_GAS;
         }
     }
 
@@ -67,27 +69,35 @@ impl UnpaidGas {
         &self,
         now: Instant,
         sender: Address,
-        is_new: bool,
+        is_new_sender: bool,
         client: ClientPath,
     ) -> bool {
-        let has_used = |origin, limit| self.by_origin.get(&origin).is_some_and(|gas| *gas >= limit);
-        let is_client_over = has_used(Origin::Client(client), MAX_GAS_OF_CLIENT)
-            || has_used(Origin::Address(client.prefix(1)), MAX_GAS_OF_ADDRESS);
+        let has_reached = |origin, limit| {
+            self.gas_by_origin
+                .get(&origin)
+                .is_some_and(|gas| *gas >= limit)
+        };
+        let is_client_over_limit = has_reached(Origin::Client(client), MAX_UNPAID_GAS_PER_CLIENT)
+            || has_reached(
+                Origin::ConnectionAddress(client.prefix(1)),
+                MAX_UNPAID_GAS_PER_CONNECTION_ADDRESS,
+            );
 
-        self.is_current(now)
-            && (has_used(Origin::Sender(sender), MAX_GAS_OF_SENDER) || (is_new && is_client_over))
+        self.is_window_open(now)
+            && (has_reached(Origin::Sender(sender), MAX_UNPAID_GAS_PER_SENDER)
+                || (is_new_sender && is_client_over_limit))
     }
 
-    fn is_current(&self, now: Instant) -> bool {
+    fn is_window_open(&self, now: Instant) -> bool {
         self.window_ends_at.is_some_and(|end| now < end)
     }
 }
 
-/// Checks a transaction against the account rules, and returns the gas that this took. One that
-/// the pool is going to refuse anyway passes without a check.
+/// Checks a transaction against the account rules, and returns the gas that the check used.
+/// Returns `None` if no check ran, as for a transaction that the txpool will refuse anyway.
 ///
 /// # Errors
-/// When the rules refuse it, or too many before it.
+/// When the rules refuse the transaction, or have refused too many of its sender or client.
 pub(super) fn check(
     rpc: &RpcCall,
     tx: &Transaction,
@@ -98,10 +108,17 @@ pub(super) fn check(
         return Ok(None);
     }
 
-    let is_new = sender.nonce == 0 && sender.balance.is_zero();
+    let is_new_sender = sender.nonce == 0 && sender.balance.is_zero();
     let is_exempt = sender.role == Role::Administrator;
     let unpaid = rpc.unpaid_rule_gas.lock();
-    if !is_exempt && unpaid.is_over_limit(Instant::now(), tx.sender(), is_new, rpc.caller.client) {
+    if !is_exempt
+        && unpaid.is_over_limit(
+            Instant::now(),
+            tx.sender(),
+            is_new_sender,
+            rpc.caller.client,
+        )
+    {
         txpool.count_refusal(TOO_MANY_REFUSALS);
         let message = "the account rules have refused too many transactions of this sender or client; retry in a second";
         return Err(RpcError::limit(message.to_owned()).because(TOO_MANY_REFUSALS));
@@ -116,12 +133,13 @@ pub(super) fn check(
     if let Err(refusal) = check.verdict {
         note_unpaid(rpc, tx.sender(), Some(check.gas_used));
         txpool.count_refusal(refusal.code());
-        return Err(refused(refusal));
+        return Err(invalid_transaction_error(refusal));
     }
     Ok(Some(check.gas_used))
 }
 
-/// Records the gas of a check, if there was one, whose transaction did not enter the pool.
+/// Records the gas of a check whose transaction did not enter the txpool. `gas` is `None` if no
+/// check ran.
 pub(super) fn note_unpaid(rpc: &RpcCall, sender: Address, gas: Option<u64>) {
     if let Some(gas) = gas {
         let mut unpaid = rpc.unpaid_rule_gas.lock();

@@ -17,10 +17,10 @@ use crate::{
     state::{account_in, no_state},
 };
 
-/// Most slots in one request for proofs or values (geth's bound).
+/// The most slots in one request for proofs or values (geth's bound).
 const MAX_SLOTS: usize = 1_024;
 
-/// `eth_getBalance`.
+/// Answers `eth_getBalance`.
 pub(crate) fn balance(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let AddressParam(address) = params.required(0)?;
@@ -29,26 +29,29 @@ pub(crate) fn balance(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     rpc.json(&account.map_or(U256::ZERO, |account| account.balance))
 }
 
-/// `eth_getTransactionCount`. `pending` counts the transactions that wait, too.
+/// Answers `eth_getTransactionCount`. The tag `pending` also counts transactions in the txpool.
 pub(crate) async fn transaction_count(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let AddressParam(address) = params.required(0)?;
     let block: BlockParam = params.optional(1)?.unwrap_or_default();
-    // The pool first: what leaves it for a block in the meantime is then counted by the state.
-    let waiting = match block {
+
+    // Ask the txpool before the state. A transaction that moves into a block between the two reads
+    // is then still counted.
+    let pending_nonce = match block {
         BlockParam::Pending => forward::pending_nonce(rpc, address).await?,
         _ => None,
     };
     let account = account_in(&*rpc.state(block)?, &address)?;
     let nonce = account.map_or(0, |account| account.nonce);
-    rpc.json(&U64::from(nonce.max(waiting.unwrap_or(0))))
+    rpc.json(&U64::from(nonce.max(pending_nonce.unwrap_or(0))))
 }
 
-/// `eth_getCode`.
+/// Answers `eth_getCode`.
 pub(crate) fn code(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let AddressParam(address) = params.required(0)?;
     let state = rpc.state(params.optional(1)?.unwrap_or_default())?;
+
     let code = match account_in(&*state, &address)? {
         Some(account) if account.has_code() => state
             .code(&account.code_hash)
@@ -64,7 +67,7 @@ pub(crate) fn code(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     rpc.json(&code)
 }
 
-/// `eth_getStorageAt`.
+/// Answers `eth_getStorageAt`.
 pub(crate) fn storage(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(3)?;
     let AddressParam(address) = params.required(0)?;
@@ -76,46 +79,53 @@ pub(crate) fn storage(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     rpc.json(&B256::from(value))
 }
 
-/// `eth_getStorageValues`: slots of several accounts.
+/// An `eth_getStorageValues` request: storage slots of several accounts.
 pub(crate) struct Slots {
-    wanted: BTreeMap<Address, Vec<HashParam>>,
+    slots_by_account: BTreeMap<Address, Vec<HashParam>>,
     block: BlockParam,
 }
 
 impl Slots {
-    /// Reads the parameters.
+    /// Parses the parameters.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
-        let wanted: BTreeMap<Address, Vec<HashParam>> = params.object(0)?;
-        let count: usize = wanted.values().map(Vec::len).sum();
-        if count > MAX_SLOTS {
+        let slots_by_account: BTreeMap<Address, Vec<HashParam>> = params.object(0)?;
+
+        let slot_count: usize = slots_by_account.values().map(Vec::len).sum();
+        if slot_count > MAX_SLOTS {
             let text = format!("too many slots (max {MAX_SLOTS})");
             return Err(RpcError::new(ErrorKind::ClientLimit, text));
         }
-        if count == 0 {
+        if slot_count == 0 {
             return Err(RpcError::invalid_params("empty request".into()));
         }
+
         let block = params.optional(1)?.unwrap_or_default();
-        Ok(Self { wanted, block })
+        Ok(Self {
+            slots_by_account,
+            block,
+        })
     }
 
-    /// Reads the values.
+    /// Returns the values of the slots, by account.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let view = rpc.view(self.block)?;
-        let mut values: BTreeMap<Address, Vec<B256>> = BTreeMap::new();
-        for (address, slots) in &self.wanted {
+
+        let mut values_by_account: BTreeMap<Address, Vec<B256>> = BTreeMap::new();
+        for (address, slots) in &self.slots_by_account {
             let account = account_key(address);
-            let read = slots.iter().map(|HashParam(slot)| {
-                let value = view.state.storage(&account, &slot_key(&(*slot).into()));
-                value.map(B256::from)
-            });
-            let read: Result<_, _> = read.collect();
-            values.insert(
-                *address,
-                read.map_err(|error| rpc.state_failed(&view, error))?,
-            );
+            let values = slots
+                .iter()
+                .map(|HashParam(slot)| {
+                    view.state
+                        .storage(&account, &slot_key(&(*slot).into()))
+                        .map(B256::from)
+                })
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|error| rpc.state_failed(&view, error))?;
+            values_by_account.insert(*address, values);
         }
-        rpc.json(&values)
+        rpc.json(&values_by_account)
     }
 }
 
@@ -139,15 +149,16 @@ struct SlotProof {
     proof: Vec<Bytes>,
 }
 
-/// `eth_getProof`.
+/// An `eth_getProof` request.
 pub(crate) struct ProofRequest {
     address: Address,
+    /// Each slot's key, and the length in bytes with which the client wrote it.
     slots: Vec<(B256, usize)>,
     block: BlockParam,
 }
 
 impl ProofRequest {
-    /// Reads the parameters.
+    /// Parses the parameters.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let AddressParam(address) = params.required(0)?;
@@ -159,19 +170,20 @@ impl ProofRequest {
         })
     }
 
-    /// Reads the account and the proofs.
+    /// Returns the account, the slots and their proofs.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let height = rpc.view(self.block)?.height;
         let slots: Vec<U256> = self.slots.iter().map(|(slot, _)| (*slot).into()).collect();
-        let proven = AccountProof::new(rpc.chain(), Height(height), &self.address, &slots);
         let AccountProof {
             account,
             proof,
-            slots,
-        } = proven.map_err(no_state)?;
-        let slots = self.slots.iter().zip(slots);
-        let storage_proof = slots.map(|((slot, length), proven)| SlotProof {
-            // As in geth: a key of 32 bytes is repeated as it is, a shorter one as a quantity.
+            slots: proven_slots,
+        } = AccountProof::new(rpc.chain(), Height(height), &self.address, &slots)
+            .map_err(no_state)?;
+
+        let requested_and_proven = self.slots.iter().zip(proven_slots);
+        let storage_proof = requested_and_proven.map(|((slot, length), proven)| SlotProof {
+            // As in geth, a key of 32 bytes is echoed in full, and a shorter key as a quantity.
             key: match length {
                 32 => slot.to_string(),
                 _ => format!("{:#x}", proven.slot),
@@ -179,6 +191,7 @@ impl ProofRequest {
             value: proven.value,
             proof: proven.proof,
         });
+
         rpc.json(&Proof {
             address: self.address,
             account_proof: proof,

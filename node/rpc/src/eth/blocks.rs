@@ -1,14 +1,12 @@
-//! Blocks, transactions, receipts.
+//! The methods that read blocks, transactions and receipts.
 
 use alloy_primitives::{B256, Bytes, U64};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_chain::{BlockReader, StoredBlock};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
-use axolotl_ledger::receipts::log_bytes;
+use axolotl_ledger::{Tx, receipts::log_bytes};
 use serde_json::Value;
-
-use axolotl_ledger::Tx;
 
 use crate::{
     Answer,
@@ -21,37 +19,37 @@ use crate::{
     state::unreadable,
 };
 
-/// Most logs of a receipt that is made without another thread, and their bytes: making it takes some 20 µs, about as long
-/// as to wake a thread and to be woken by it.
-const FEW_LOGS: usize = 8;
-/// See [`FEW_LOGS`].
-const FEW_LOG_BYTES: u64 = 4 << 10;
+/// The most logs of a receipt that is built inline, without a blocking thread. Building it takes
+/// about 20 µs, which is about the cost of handing the work to another thread and back.
+const MAX_INLINE_LOGS: usize = 8;
+/// The most bytes of logs in a receipt that is built inline. See [`MAX_INLINE_LOGS`].
+const MAX_INLINE_LOG_BYTES: u64 = 4 << 10;
 
-/// The block that the parameter at `index` names, for methods that come in two forms.
+/// Parses the parameter at `index` as a block number or tag, for the `ByNumber` form of a method.
 pub(crate) fn by_number(params: &Params<'_>, index: usize) -> Result<BlockParam, RpcError> {
     let NumberOrTag(block) = params.required(index)?;
     Ok(block)
 }
 
-/// As [`by_number`], for a hash.
+/// Parses the parameter at `index` as a block hash, for the `ByHash` form of a method.
 pub(crate) fn by_hash(params: &Params<'_>, index: usize) -> Result<BlockParam, RpcError> {
     let HashParam(hash) = params.required(index)?;
     Ok(BlockParam::Hash(hash))
 }
 
-/// `eth_getBlockByNumber`, `eth_getBlockByHash`.
-pub(crate) fn block(rpc: &RpcCall, block: BlockParam, full: bool) -> Answer {
+/// Answers `eth_getBlockByNumber` and `eth_getBlockByHash`.
+pub(crate) fn block(rpc: &RpcCall, block: BlockParam, has_full_transactions: bool) -> Answer {
     let stored = rpc.block(block)?;
-    rpc.json(&stored.map(|stored| convert::block(&stored, full)))
+    rpc.json(&stored.map(|stored| convert::block(&stored, has_full_transactions)))
 }
 
-/// `eth_getHeaderByNumber`, `eth_getHeaderByHash`.
+/// Answers `eth_getHeaderByNumber` and `eth_getHeaderByHash`.
 pub(crate) fn header(rpc: &RpcCall, block: BlockParam) -> Answer {
     let stored = rpc.block(block)?;
     rpc.json(&stored.map(|stored| convert::header(&stored)))
 }
 
-/// `eth_getBlockReceipts`.
+/// Answers `eth_getBlockReceipts`.
 pub(crate) fn receipts(rpc: &RpcCall, block: BlockParam) -> Answer {
     match rpc.block(block)? {
         Some(stored) => {
@@ -62,18 +60,18 @@ pub(crate) fn receipts(rpc: &RpcCall, block: BlockParam) -> Answer {
     }
 }
 
-/// `eth_getBlockTransactionCountBy{Number,Hash}`.
+/// Answers `eth_getBlockTransactionCountBy{Number,Hash}`.
 pub(crate) fn transaction_count(rpc: &RpcCall, block: BlockParam) -> Answer {
     let stored = rpc.block(block)?;
     rpc.json(&stored.map(|stored| U64::from(stored.block.transactions.len())))
 }
 
-/// `eth_getUncleCountBy{Number,Hash}`: there are no uncles.
+/// Answers `eth_getUncleCountBy{Number,Hash}`: there are no uncles.
 pub(crate) fn uncle_count(rpc: &RpcCall, block: BlockParam) -> Answer {
     rpc.json(&rpc.height(block)?.map(|_| U64::ZERO))
 }
 
-/// `eth_getTransactionByBlock{Number,Hash}AndIndex`.
+/// Answers `eth_getTransactionByBlock{Number,Hash}AndIndex`.
 pub(crate) fn transaction_at(rpc: &RpcCall, block: BlockParam, index: Quantity) -> Answer {
     let index = usize::try_from(index.0).unwrap_or(usize::MAX);
     match rpc.height(block)? {
@@ -82,7 +80,7 @@ pub(crate) fn transaction_at(rpc: &RpcCall, block: BlockParam, index: Quantity) 
     }
 }
 
-/// `eth_getRawTransactionByBlock{Number,Hash}AndIndex`.
+/// Answers `eth_getRawTransactionByBlock{Number,Hash}AndIndex`.
 pub(crate) fn raw_transaction_at(rpc: &RpcCall, block: BlockParam, index: Quantity) -> Answer {
     let index = usize::try_from(index.0).unwrap_or(usize::MAX);
     let raw = match rpc.height(block)? {
@@ -117,51 +115,61 @@ fn raw_in(block: &BlockReader, index: usize) -> Result<Option<Bytes>, RpcError> 
     Ok(tx.map(|tx| tx.raw().clone()))
 }
 
-/// `eth_getTransactionByHash`: of a block, or waiting.
+/// Answers `eth_getTransactionByHash`, from a block or from the txpool.
 pub(crate) async fn transaction(rpc: &RpcCall, hash: B256) -> Answer {
-    mined_or_pooled(rpc, hash, mined, |rpc, tx| rpc.json(&convert::pending(tx))).await
-}
-
-/// Answers with a transaction of a block, or else of the pool.
-async fn mined_or_pooled(
-    rpc: &RpcCall,
-    hash: B256,
-    mined: fn(&RpcCall, &B256) -> Result<Option<AnswerBuffer>, RpcError>,
-    pooled: fn(&RpcCall, &Tx) -> Answer,
-) -> Answer {
-    let first = rpc.read(move |rpc| mined(rpc, &hash)).await;
-    if let Ok(Some(answer)) = first {
-        return Ok(answer);
-    }
-    let waiting = Box::pin(forward::pooled(rpc, hash)).await;
-    rpc.read(move |rpc| match waiting {
-        Ok(Some(tx)) => pooled(rpc, &tx),
-        // It may have moved from the pool into a block between the two lookups.
-        none => mined(rpc, &hash)?.map_or_else(|| none.and_then(|_| rpc.json(&Value::Null)), Ok),
+    mined_or_pooled(rpc, hash, answer_if_mined, |rpc, tx| {
+        rpc.json(&convert::pending(tx))
     })
     .await
 }
 
-fn mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
+/// Answers with a transaction of a block, or else of the txpool.
+async fn mined_or_pooled(
+    rpc: &RpcCall,
+    hash: B256,
+    answer_from_block: fn(&RpcCall, &B256) -> Result<Option<AnswerBuffer>, RpcError>,
+    answer_from_pool: fn(&RpcCall, &Tx) -> Answer,
+) -> Answer {
+    let block_lookup = rpc.read(move |rpc| answer_from_block(rpc, &hash)).await;
+    if let Ok(Some(answer)) = block_lookup {
+        return Ok(answer);
+    }
+
+    let pool_lookup = Box::pin(forward::pooled(rpc, hash)).await;
+    rpc.read(move |rpc| {
+        if let Ok(Some(tx)) = &pool_lookup {
+            return answer_from_pool(rpc, tx);
+        }
+
+        // The transaction may have moved from the txpool into a block between the two lookups.
+        if let Some(answer) = answer_from_block(rpc, &hash)? {
+            return Ok(answer);
+        }
+
+        // Answer `null` only if the lookup in the txpool did not fail.
+        pool_lookup.and_then(|_| rpc.json(&Value::Null))
+    })
+    .await
+}
+
+fn answer_if_mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
     let Some((block, index)) = rpc.read_transaction(hash)? else {
         return Ok(None);
     };
-    let found = mined_in(&block, index)?;
-    found.map(|tx| rpc.json(&tx)).transpose()
+    mined_in(&block, index)?.map(|tx| rpc.json(&tx)).transpose()
 }
 
-/// `eth_getRawTransactionByHash`.
+/// Answers `eth_getRawTransactionByHash`.
 pub(crate) async fn raw_transaction(rpc: &RpcCall, hash: B256) -> Answer {
-    let mined = |rpc: &RpcCall, hash: &B256| {
-        let found = rpc.read_transaction(hash)?;
-        found
+    let answer_from_block = |rpc: &RpcCall, hash: &B256| {
+        rpc.read_transaction(hash)?
             .map(|(block, index)| rpc.json(&raw_in(&block, index)?))
             .transpose()
     };
-    mined_or_pooled(rpc, hash, mined, |rpc, tx| rpc.json(tx.raw())).await
+    mined_or_pooled(rpc, hash, answer_from_block, |rpc, tx| rpc.json(tx.raw())).await
 }
 
-/// `eth_getTransactionReceipt`: `null` until the transaction is final.
+/// Answers `eth_getTransactionReceipt`: `null` until the transaction is final.
 pub(crate) fn receipt(rpc: &RpcCall, hash: &B256) -> Answer {
     match rpc.read_transaction(hash)? {
         Some((block, index)) => receipt_of(rpc, &block, index),
@@ -169,24 +177,31 @@ pub(crate) fn receipt(rpc: &RpcCall, hash: &B256) -> Answer {
     }
 }
 
-/// As [`receipt`], without reading a block from disk and for a short receipt only; `None` when that is not enough. Clients ask for
-/// missing receipts and for those of the newest blocks most of the time.
-pub(crate) fn receipt_at_hand(
-    rpc: &RpcCall,
-    hash: &B256,
-) -> Result<Option<AnswerBuffer>, RpcError> {
-    let look_up = || Ok(Some(rpc.possible_positions(hash)?).filter(|places| !places.is_empty()));
-    let Some(places) = rpc.unless_indexing(hash, look_up)? else {
+/// Works like [`receipt`], but only for a receipt that does not exist, or is short and in a cached
+/// block. Returns `None` in any other case.
+///
+/// This fast path reads no block from disk. Most requests are for missing receipts or for those of
+/// the newest blocks.
+pub(crate) fn cached_receipt(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
+    let look_up = || {
+        let positions = rpc.possible_positions(hash)?;
+        Ok((!positions.is_empty()).then_some(positions))
+    };
+    let Some(positions) = rpc.unless_indexing(hash, look_up)? else {
         return rpc.json(&Value::Null).map(Some);
     };
-    let cached = |(height, index): (Height, usize)| {
+
+    let answer_from_cache = |(height, index): (Height, usize)| {
         let stored = rpc.chain().cached_block(height)?;
-        let is_same = stored.block.transactions.get(index)?.hash() == *hash;
+        let hash_matches = stored.block.transactions.get(index)?.hash() == *hash;
         let logs = &stored.receipts.get(index)?.logs;
-        let is_short = logs.len() <= FEW_LOGS && log_bytes(logs) <= FEW_LOG_BYTES;
-        (is_same && is_short).then(|| receipt_of(rpc, &BlockReader::from(stored), index))
+        let is_short = logs.len() <= MAX_INLINE_LOGS && log_bytes(logs) <= MAX_INLINE_LOG_BYTES;
+        (hash_matches && is_short).then(|| receipt_of(rpc, &BlockReader::from(stored), index))
     };
-    places.into_iter().find_map(cached).transpose()
+    positions
+        .into_iter()
+        .find_map(answer_from_cache)
+        .transpose()
 }
 
 /// Returns the receipt at an index of a block.
@@ -194,16 +209,18 @@ pub(super) fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> An
     if block.receipts_lost() {
         return Err(receipts_lost(block.header().number));
     }
+
     let tx = block.transaction(index).map_err(unreadable)?;
     let receipt = block.receipt(index).map_err(unreadable)?;
     let Some((tx, (receipt, first_log))) = tx.zip(receipt) else {
         return rpc.json(&Value::Null);
     };
-    let _logs = rpc.reserve(receipt.logs.len().saturating_mul(convert::LOG_BYTES))?;
+
+    let _log_memory = rpc.reserve(receipt.logs.len().saturating_mul(convert::LOG_BYTES))?;
     rpc.json(&convert::receipt(block, index, &tx, &receipt, first_log))
 }
 
-/// Returns an error when the receipts of a block are missing and the answer would be wrong.
+/// Returns an error if a block's receipts are missing, since an answer without them would be wrong.
 pub(crate) fn need_receipts(stored: &StoredBlock) -> Result<(), RpcError> {
     if stored.receipts_lost {
         return Err(receipts_lost(stored.block.header.number));

@@ -1,4 +1,4 @@
-//! Calls of the EVM that change nothing.
+//! EVM calls that change no state: `eth_call`, gas estimates, access lists, `eth_fillTransaction`.
 
 use std::time::{Duration, SystemTime};
 
@@ -23,7 +23,7 @@ use crate::{
     call::RpcCall,
     error::RpcError,
     eth::{
-        fees::{covers, honour_quote, next_fee, suggested_tip},
+        fees::{covers_base_fee, honour_quoted_base_fee, next_fee, suggested_tip},
         request::{BlockOverrides, Description, overrides_at},
     },
     forward,
@@ -34,33 +34,38 @@ use crate::{
 /// A parsed call that has not been executed.
 pub(crate) struct Call {
     request: CallRequest,
-    overrides: StateOverrides,
-    header: BlockOverrides,
+    state_overrides: StateOverrides,
+    block_overrides: BlockOverrides,
     block: BlockParam,
 }
 
 impl Call {
-    /// Reads the call, and of what may follow it the block, state overrides, and block overrides: `most` parameters in all.
-    pub(crate) fn read(rpc: &Rpc, params: &Params<'_>, most: usize) -> Result<Self, RpcError> {
-        params.at_most(most)?;
+    /// Parses the call and the optional parameters after it: the block, state overrides and block
+    /// overrides. The method accepts at most `max_params` parameters in all.
+    pub(crate) fn read(
+        rpc: &Rpc,
+        params: &Params<'_>,
+        max_params: usize,
+    ) -> Result<Self, RpcError> {
+        params.at_most(max_params)?;
         let description: Description = params.object(0)?;
         Ok(Self {
             block: params.optional(1)?.unwrap_or_default(),
-            overrides: overrides_at(params, 2)?,
-            header: params.optional_object(3)?.unwrap_or_default(),
+            state_overrides: overrides_at(params, 2)?,
+            block_overrides: params.optional_object(3)?.unwrap_or_default(),
             request: description.into_request(rpc.chain().spec().chain_id())?,
         })
     }
 
-    /// The header and the state that the call runs on.
+    /// Returns the header and the state that the call runs on.
     fn view(&self, rpc: &RpcCall) -> Result<View, RpcError> {
         let mut view = rpc.view(self.block)?;
-        honour_quote(rpc, &mut view, &self.request)?;
-        view.header = self.header.apply(&view.header)?;
+        honour_quoted_base_fee(rpc, &mut view, &self.request)?;
+        view.header = self.block_overrides.apply(&view.header)?;
         Ok(view)
     }
 
-    /// `eth_call`.
+    /// Answers `eth_call`.
     pub(crate) fn call(&self, rpc: &RpcCall) -> Answer {
         let view = self.view(rpc)?;
         let outcome = call(
@@ -68,49 +73,60 @@ impl Call {
             &view.header,
             view.state.as_ref(),
             &self.request,
-            &self.overrides,
+            &self.state_overrides,
             rpc.limits().call_gas_cap,
             rpc,
         );
-        match outcome.map_err(|error| refused(rpc, &view, error))? {
+
+        match outcome.map_err(|error| call_error(rpc, &view, error))? {
             CallOutcome::Success { output, .. } => {
-                bounded(rpc, &output)?;
+                check_output_size(rpc, &output)?;
                 rpc.json(&output)
             }
-            failed => Err(ended_badly(rpc, failed)),
+            failed => Err(outcome_error(rpc, failed)),
         }
     }
 
-    /// `eth_estimateGas`.
+    /// Answers `eth_estimateGas`.
     pub(crate) fn estimate(&self, rpc: &RpcCall) -> Answer {
-        rpc.json(&U64::from(self.gas(rpc)?))
+        rpc.json(&U64::from(self.estimated_gas(rpc)?))
     }
 
-    fn gas(&self, rpc: &RpcCall) -> Result<u64, RpcError> {
+    /// Estimates the call's gas. For `latest` and `pending`, the estimate is for the next block,
+    /// which is the first that can include the transaction.
+    fn estimated_gas(&self, rpc: &RpcCall) -> Result<u64, RpcError> {
         if !matches!(self.block, BlockParam::Latest | BlockParam::Pending) {
-            return self.gas_in(rpc, &self.view(rpc)?, &self.overrides);
+            return self.estimate_in_view(rpc, &self.view(rpc)?, &self.state_overrides);
         }
-        let (mut view, mut overrides) = (rpc.view(self.block)?, self.overrides.clone());
+
+        let mut view = rpc.view(self.block)?;
+        let mut overrides = self.state_overrides.clone();
         let params = rpc.chain().params().map_err(RpcError::internal)?;
         let params = params.at(axolotl_common::Height(view.height + 1));
         let base_fee = next_base_fee(&view.header, &params);
+
         let mut next = view.header.clone();
-        advance(&mut next, &mut overrides);
+        advance_to_next_block(&mut next, &mut overrides);
         next.gas_limit = params.gas_limit;
-        // As in geth, a price that covers the head's fee is enough.
-        if covers(&self.request, base_fee) {
+        // Apply the next base fee only if the call's price covers it. As in geth, a price that
+        // covers the head's base fee is enough.
+        if covers_base_fee(&self.request, base_fee) {
             next.base_fee_per_gas = Some(base_fee);
         }
+
         let head_time = view.header.timestamp;
-        view.header = self.header.apply(&next)?;
-        let gas = self.gas_in(rpc, &view, &overrides)?;
+        view.header = self.block_overrides.apply(&next)?;
+        let gas = self.estimate_in_view(rpc, &view, &overrides)?;
         if next.timestamp > head_time {
             return Ok(gas);
         }
-        // The head's second is not over, so the next block may have its timestamp or the one after.
+
+        // The clock has not passed the head's timestamp, so the next block may have the same
+        // timestamp or the following one. Check that the estimate also suffices a second later.
         next.timestamp = head_time.saturating_add(1);
-        view.header = self.header.apply(&next)?;
-        let (spec, state) = (rpc.chain().spec(), view.state.as_ref());
+        view.header = self.block_overrides.apply(&next)?;
+        let spec = rpc.chain().spec();
+        let state = view.state.as_ref();
         let request = CallRequest {
             gas: Some(gas),
             ..self.request.clone()
@@ -125,11 +141,12 @@ impl Call {
             &EstimateLimit::new(rpc),
         ) {
             Ok(CallOutcome::Success { .. }) | Err(CallError::Interrupted) => Ok(gas),
-            _ => Ok(gas.max(self.gas_in(rpc, &view, &overrides)?)),
+            _ => Ok(gas.max(self.estimate_in_view(rpc, &view, &overrides)?)),
         }
     }
 
-    fn gas_in(
+    /// Estimates the call's gas on the given header and state.
+    fn estimate_in_view(
         &self,
         rpc: &RpcCall,
         view: &View,
@@ -145,51 +162,54 @@ impl Call {
             rpc.limits().call_gas_cap,
             &limit,
         );
+
         let estimate = estimate.map_err(|error| match error {
-            CallError::Interrupted if limit.cpu.remaining() < limit.until_deadline() => RpcError::server(format!(
+            CallError::Interrupted if limit.ends_by_cpu_budget() => RpcError::server(format!(
                 "execution aborted: a transaction may take at most {} s of CPU time and load {} MiB of code; split the work",
                 MAX_TRANSACTION_TIME.as_secs(),
                 MAX_LOADED_CODE_BYTES >> 20
             )),
-            error => refused(rpc, view, error),
+            error => call_error(rpc, view, error),
         })?;
-        estimate.map_err(|outcome| ended_badly(rpc, outcome))
+        estimate.map_err(|outcome| outcome_error(rpc, outcome))
     }
 
-    /// `eth_createAccessList`. A call that fails has a list, too.
+    /// Answers `eth_createAccessList`. A call that fails also gets a list.
     pub(crate) fn access_list(&self, rpc: &RpcCall) -> Answer {
         #[derive(Serialize)]
         #[serde(rename_all = "camelCase")]
-        struct Found {
+        struct AccessListResult {
             access_list: AccessList,
             #[serde(skip_serializing_if = "Option::is_none")]
             error: Option<String>,
             gas_used: U64,
         }
+
         let view = self.view(rpc)?;
         let found = create_access_list(
             rpc.chain().spec(),
             &view.header,
             view.state.as_ref(),
             &self.request,
-            &self.overrides,
+            &self.state_overrides,
             rpc.limits().call_gas_cap,
             rpc,
         );
-        let (access_list, outcome) = found.map_err(|error| refused(rpc, &view, error))?;
+        let (access_list, outcome) = found.map_err(|error| call_error(rpc, &view, error))?;
+
         let (error, gas_used) = match outcome {
             CallOutcome::Success { gas_used, .. } => (None, gas_used),
             CallOutcome::Revert { gas_used, .. } => (Some("execution reverted".into()), gas_used),
             CallOutcome::Halt { reason, gas_used } => (Some(reason), gas_used),
         };
-        rpc.json(&Found {
+        rpc.json(&AccessListResult {
             access_list,
             error,
             gas_used: U64::from(gas_used),
         })
     }
 
-    /// Returns the sender's next nonce by the pool, if [`Self::fill`] needs it.
+    /// Returns the sender's next nonce according to the txpool, if [`Self::fill`] needs it.
     pub(crate) async fn pending_nonce(&self, rpc: &RpcCall) -> Result<Option<u64>, RpcError> {
         match self.request.nonce {
             Some(_) => Ok(None),
@@ -197,28 +217,30 @@ impl Call {
         }
     }
 
-    /// `eth_fillTransaction`: adds nonce, fees and gas where they are missing.
-    pub(crate) fn fill(mut self, rpc: &RpcCall, waiting: Option<u64>) -> Answer {
-        let creates = self.request.to.is_none();
-        let has_list = !self.request.authorization_list.is_empty();
-        // Only a transaction of type 4 has an authorization list; any other one would silently lose it.
-        let wrong = [
+    /// Answers `eth_fillTransaction`, which adds the nonce, fees and gas where they are missing.
+    pub(crate) fn fill(mut self, rpc: &RpcCall, pending_nonce: Option<u64>) -> Answer {
+        let is_creation = self.request.to.is_none();
+        let has_authorizations = !self.request.authorization_list.is_empty();
+        // Only a transaction of type 4 has an authorization list. Refuse fields that imply another
+        // type, which would silently lose the list.
+        let conflicts = [
             (
-                has_list && self.request.gas_price.is_some(),
+                has_authorizations && self.request.gas_price.is_some(),
                 "both gasPrice and authorizationList specified",
             ),
             (
-                creates && self.request.input.is_empty(),
+                is_creation && self.request.input.is_empty(),
                 "contract creation without any data provided",
             ),
             (
-                creates && has_list,
+                is_creation && has_authorizations,
                 "authorizationList provided for contract creation, but \"to\" field is missing",
             ),
         ];
-        if let Some((_, why)) = wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
+        if let Some((_, why)) = conflicts.into_iter().find(|(applies, _)| *applies) {
             return Err(RpcError::server(why.into()));
         }
+
         let head = rpc.chain().head();
         if self.request.gas_price.is_none() {
             let tip = match self.request.max_priority_fee_per_gas {
@@ -226,8 +248,10 @@ impl Call {
                 None => suggested_tip(rpc)?,
             };
             let base_fee = u128::from(next_fee(rpc, &head));
-            let fee = self.request.max_fee_per_gas;
-            let fee = fee.unwrap_or_else(|| tip.saturating_add(2 * base_fee));
+            let fee = self
+                .request
+                .max_fee_per_gas
+                .unwrap_or_else(|| tip.saturating_add(2 * base_fee));
             if fee < tip {
                 return Err(RpcError::server(format!(
                     "maxFeePerGas ({fee:#x}) < maxPriorityFeePerGas ({tip:#x})"
@@ -236,33 +260,43 @@ impl Call {
             self.request.max_fee_per_gas = Some(fee);
             self.request.max_priority_fee_per_gas = Some(tip);
         }
+
         if self.request.nonce.is_none() {
             let from = self.request.from;
             let account = account_in(&*rpc.state(BlockParam::Latest)?, &from)?;
             let nonce = account.map_or(0, |account| account.nonce);
-            self.request.nonce = Some(nonce.max(waiting.unwrap_or(0)));
+            self.request.nonce = Some(nonce.max(pending_nonce.unwrap_or(0)));
         }
+
         if self.request.gas.is_none() {
-            self.request.gas = Some(self.gas(rpc)?);
+            self.request.gas = Some(self.estimated_gas(rpc)?);
         }
+
         let tx = unsigned(rpc.chain().spec().chain_id(), &self.request);
         rpc.json(&json!({ "raw": hex::encode_prefixed(tx.encoded_2718()), "tx": tx }))
     }
 }
 
-/// Gives an estimate no more than validators give a transaction, so that it fails for one that they would drop.
+/// The time limit of a gas estimate. It allows no more CPU time than validators give a transaction,
+/// so that the estimate fails for a transaction that they would drop.
 struct EstimateLimit<'a> {
     rpc: &'a RpcCall,
-    cpu: CpuBudget,
+    cpu_budget: CpuBudget,
 }
 
 impl<'a> EstimateLimit<'a> {
     fn new(rpc: &'a RpcCall) -> Self {
-        let cpu = CpuBudget::new(MAX_TRANSACTION_TIME);
-        Self { rpc, cpu }
+        let cpu_budget = CpuBudget::new(MAX_TRANSACTION_TIME);
+        Self { rpc, cpu_budget }
     }
 
-    /// Leaves a tenth of the call's time for sending the best result so far.
+    /// Returns whether the CPU budget runs out before the call's deadline.
+    fn ends_by_cpu_budget(&self) -> bool {
+        self.cpu_budget.remaining() < self.until_deadline()
+    }
+
+    /// Returns the time until the call's deadline, less a tenth of the timeout, which is reserved
+    /// for sending the best result so far.
     fn until_deadline(&self) -> Duration {
         let reserve = self.rpc.limits().call_timeout / 10;
         self.rpc.call_deadline.left().saturating_sub(reserve)
@@ -271,7 +305,7 @@ impl<'a> EstimateLimit<'a> {
 
 impl TimeLimit for EstimateLimit<'_> {
     fn left(&self) -> Option<Duration> {
-        Some(self.cpu.remaining().min(self.until_deadline()))
+        Some(self.cpu_budget.remaining().min(self.until_deadline()))
     }
 
     fn is_optional(&self) -> bool {
@@ -279,11 +313,14 @@ impl TimeLimit for EstimateLimit<'_> {
     }
 }
 
-/// Turns the head's header into that of the earliest block that can include a transaction. Contracts that do some work once
-/// per block or per second, such as oracles, would skip it at the head and be underestimated.
-fn advance(header: &mut Header, overrides: &mut StateOverrides) {
+/// Turns the head's header into that of the earliest block that can include a transaction. Some
+/// contracts, such as oracles, do work once per block or per second. At the head they would skip
+/// that work, and the estimate would be too low.
+fn advance_to_next_block(header: &mut Header, overrides: &mut StateOverrides) {
     header.parent_hash = header.hash_slow();
-    // BLOCKHASH reads the history contract (EIP-2935), which learns the head's hash only in the next block.
+
+    // BLOCKHASH reads the history contract (EIP-2935), which stores the head's hash only in the
+    // next block. Put the hash there with an override.
     let slot = U256::from(header.number % HISTORY_SERVE_WINDOW as u64);
     overrides
         .entry(HISTORY_STORAGE_ADDRESS)
@@ -291,6 +328,7 @@ fn advance(header: &mut Header, overrides: &mut StateOverrides) {
             state_diff: Some([(slot.into(), header.parent_hash)].into()),
             ..StateOverride::default()
         });
+
     let now = SystemTime::UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
@@ -299,8 +337,8 @@ fn advance(header: &mut Header, overrides: &mut StateOverrides) {
     header.timestamp = now.max(header.timestamp);
 }
 
-/// The error for a call that was not executed.
-pub(crate) fn refused(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
+/// Returns the JSON-RPC error for a call that could not be executed to its end.
+pub(crate) fn call_error(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
     match error {
         CallError::State(cause) => rpc.state_failed(view, cause),
         // geth's message.
@@ -313,20 +351,21 @@ pub(crate) fn refused(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
 }
 
 /// Refuses output that is larger than a call may return.
-fn bounded(rpc: &Rpc, output: &Bytes) -> Result<(), RpcError> {
-    let most = rpc.limits().max_call_output_bytes;
-    if output.len() > most {
+fn check_output_size(rpc: &Rpc, output: &Bytes) -> Result<(), RpcError> {
+    let max_bytes = rpc.limits().max_call_output_bytes;
+    if output.len() > max_bytes {
         return Err(RpcError::limit(format!(
-            "limit exceeded: the call returned {} bytes, the limit is {most}; request less data per call",
+            "limit exceeded: the call returned {} bytes, the limit is {max_bytes}; request less data per call",
             output.len()
         )));
     }
     Ok(())
 }
 
-fn ended_badly(rpc: &Rpc, outcome: CallOutcome) -> RpcError {
+/// Returns the JSON-RPC error for a call that reverted or halted.
+fn outcome_error(rpc: &Rpc, outcome: CallOutcome) -> RpcError {
     match outcome {
-        CallOutcome::Revert { output, .. } => match bounded(rpc, &output) {
+        CallOutcome::Revert { output, .. } => match check_output_size(rpc, &output) {
             Ok(()) => RpcError::reverted(output),
             Err(error) => error,
         },

@@ -13,25 +13,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Answer, Rpc, call::RpcCall, error::RpcError};
 
-/// The rules from `fork` on, or from block 0 on.
-fn fork(rpc: &Rpc, rules: Rules) -> EthForkConfig {
+/// Returns the EIP-7910 description of the fork that has the given rules.
+fn fork_config(rpc: &Rpc, rules: Rules) -> EthForkConfig {
     let spec = rpc.chain().spec();
     let genesis_time = spec.genesis_block.header.timestamp;
-    // Forks at block 0 are not part of the id (EIP-6122).
-    let later = spec
+
+    // A fork that is active from the genesis on is not part of the fork ID (EIP-6122).
+    let activation_time = spec
         .osaka_time
         .filter(|time| rules == Rules::Osaka && *time > genesis_time);
     let mut fork_hash = ForkHash::from(spec.genesis_hash_block());
-    if let Some(time) = later {
+    if let Some(time) = activation_time {
         fork_hash += time;
     }
-    let config = spec.genesis.value().get("config");
-    let schedule = config.and_then(|config| config.get("blobSchedule"));
-    let blobs = schedule.and_then(|all| all.get(rules.name().to_lowercase()));
-    let blobs = blobs.and_then(|blobs| BlobParams::deserialize(blobs).ok());
+
+    let genesis_config = spec.genesis.value().get("config");
+    let blob_params = genesis_config
+        .and_then(|config| config.get("blobSchedule"))
+        .and_then(|schedule| schedule.get(rules.name().to_lowercase()))
+        .and_then(|entry| BlobParams::deserialize(entry).ok());
+
     EthForkConfig {
-        activation_time: later.unwrap_or_default(),
-        blob_schedule: blobs.unwrap_or_else(BlobParams::prague),
+        activation_time: activation_time.unwrap_or_default(),
+        blob_schedule: blob_params.unwrap_or_else(BlobParams::prague),
         chain_id: spec.chain_id(),
         fork_id: Bytes::copy_from_slice(&fork_hash.0),
         precompiles: precompiles(rules),
@@ -44,40 +48,42 @@ fn fork(rpc: &Rpc, rules: Rules) -> EthForkConfig {
 struct Config {
     #[serde(flatten)]
     forks: EthConfig,
-    /// Absent until a record has changed the parameters of the genesis, or scheduled that.
+    /// Absent until an epoch record has changed the genesis parameters, or scheduled a change.
     #[serde(skip_serializing_if = "Option::is_none")]
     axolotl_params: Option<ParamsSchedule>,
 }
 
-/// `eth_config` (EIP-7910).
+/// Answers `eth_config` (EIP-7910).
 pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let forks = rpc.chain().forks().unwrap_or_default();
-    // A node that does not know the fork has stopped before it.
-    let now = Rules::of_fork(forks.in_force).unwrap_or(Rules::Osaka);
-    let is_to_come = now < Rules::Osaka && rpc.chain().spec().osaka_time.is_some();
-    let next = is_to_come.then(|| fork(rpc, Rules::Osaka));
+    // The fallback is safe: a node stops before it reaches a fork that it does not know.
+    let current_rules = Rules::of_fork(forks.in_force).unwrap_or(Rules::Osaka);
+    let is_osaka_upcoming = current_rules < Rules::Osaka && rpc.chain().spec().osaka_time.is_some();
+    let next = is_osaka_upcoming.then(|| fork_config(rpc, Rules::Osaka));
+
     let params = rpc.chain().params().map_err(RpcError::internal)?;
     let params = params.as_of(rpc.chain().head().height().next());
-    let first = ParamsSchedule::from(rpc.chain().spec().genesis_params());
+    let genesis_params = ParamsSchedule::from(rpc.chain().spec().genesis_params());
+
     rpc.json(&Config {
         forks: EthConfig {
-            current: fork(rpc, now),
+            current: fork_config(rpc, current_rules),
             last: next.clone(),
             next,
         },
-        axolotl_params: (params != first).then_some(params),
+        axolotl_params: (params != genesis_params).then_some(params),
     })
 }
 
 #[derive(Serialize)]
 struct Capabilities {
     head: HeadId,
-    state: Kept,
-    tx: Kept,
-    logs: Kept,
-    receipts: Kept,
-    blocks: Kept,
-    stateproofs: Kept,
+    state: Retention,
+    tx: Retention,
+    logs: Retention,
+    receipts: Retention,
+    blocks: Retention,
+    stateproofs: Retention,
 }
 
 #[derive(Serialize)]
@@ -86,40 +92,42 @@ struct HeadId {
     hash: B256,
 }
 
-/// From which block on something is there.
+/// How far back the node keeps one kind of data.
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Kept {
+struct Retention {
     disabled: bool,
     oldest_block: U64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    delete_strategy: Option<Window>,
+    delete_strategy: Option<RetentionWindow>,
 }
 
 #[derive(Clone, Copy, Serialize)]
 #[serde(tag = "type", rename = "window", rename_all = "camelCase")]
-struct Window {
+struct RetentionWindow {
     retention_blocks: U64,
 }
 
-/// `eth_capabilities`: how far back blocks and states are kept.
+/// Answers `eth_capabilities`: how far back blocks and states are kept.
 pub(crate) fn capabilities(rpc: &RpcCall) -> Answer {
     let head = rpc.chain().head();
     let number = head.header.number;
     let origin = rpc.chain().origin();
-    let since = |oldest: Height| Kept {
+    let retention_from = |oldest: Height| Retention {
         disabled: false,
         oldest_block: U64::from(oldest.0),
-        delete_strategy: (oldest > origin.height()).then(|| Window {
+        delete_strategy: (oldest > origin.height()).then(|| RetentionWindow {
             retention_blocks: U64::from(number.saturating_sub(oldest.0) + 1),
         }),
     };
-    // The genesis is always there, so a log that starts right above it is complete.
-    let blocks = since(match rpc.chain().oldest_block() {
+
+    // The genesis is always held, so a block log that starts right above it is complete.
+    let blocks = retention_from(match rpc.chain().oldest_block() {
         oldest if origin.is_history_complete(oldest) => origin.height(),
         oldest => oldest,
     });
-    let state = since(rpc.chain().oldest_state());
+    let state = retention_from(rpc.chain().oldest_state());
+
     rpc.json(&Capabilities {
         head: HeadId {
             number: U64::from(number),

@@ -13,63 +13,66 @@ use crate::{
     state::{View, unknown_block},
 };
 
-/// Most blocks in one answer of `eth_feeHistory` (execution-apis).
+/// The most blocks in one answer of `eth_feeHistory` (execution-apis).
 const MAX_HISTORY_BLOCKS: u64 = 1_024;
-/// Most percentiles that may be asked for.
+/// The most percentiles that may be asked for.
 const MAX_PERCENTILES: usize = 100;
-/// Blocks from which a tip is suggested.
+/// The number of recent blocks whose tips are sampled for a suggestion.
 const SAMPLE_BLOCKS: u64 = 20;
 /// When the chain is busy, this percentile of the paid tips is suggested.
 const SAMPLE_PERCENTILE: usize = 60;
-/// Suggested while blocks have room: there are no competing tips. On a gas-free chain no tip is ever suggested, since
-/// an account may have no balance.
-const LEAST_TIP: u128 = 1;
-/// Never suggest more, wei per gas: 500 gwei, as geth.
-const HIGHEST_TIP: u128 = 500_000_000_000;
+/// The tip that is suggested while blocks have room, so that tips do not compete. A gas-free chain
+/// suggests no tip at all, since an account may have no balance.
+const MIN_SUGGESTED_TIP: u128 = 1;
+/// The highest tip that is suggested, in wei per gas: 500 gwei, as in geth.
+const MAX_SUGGESTED_TIP: u128 = 500_000_000_000;
 /// Base fee per blob gas while no blobs exist (EIP-4844, `MIN_BASE_FEE_PER_BLOB_GAS`).
 const BLOB_BASE_FEE: u128 = 1;
 
-/// The tip suggested at one head.
+/// The tip that recent blocks suggest, cached until the head changes.
 #[derive(Debug, Default)]
 pub(crate) struct TipCache {
-    head: B256,
+    head_hash: B256,
     tip: Option<u128>,
 }
 
-/// Base fee of the block after `head`, wei per gas.
+/// Returns the base fee of the block after `head`, in wei per gas.
 pub(crate) fn next_fee(rpc: &Rpc, head: &Head) -> u64 {
     next_base_fee(&head.header, &rpc.chain().params_above(head))
 }
 
-/// Base fee of the block after the one at `height`, which is at or below the head.
-fn fee_above(rpc: &Rpc, height: u64) -> Result<u64, RpcError> {
+/// Returns the base fee of the block after the one at `height`, which is at or below the head.
+fn base_fee_after(rpc: &Rpc, height: u64) -> Result<u64, RpcError> {
     let head = rpc.chain().head();
     if height >= head.header.number {
         return Ok(next_fee(rpc, &head));
     }
-    let above = rpc.final_block(height + 1)?;
-    Ok(above.block.header.base_fee_per_gas.unwrap_or_default())
+    let next_block = rpc.final_block(height + 1)?;
+    Ok(next_block.block.header.base_fee_per_gas.unwrap_or_default())
 }
 
-/// Lets a call run at the next block's base fee if its price covers only that one. Prices are quoted for the next block, so while
-/// the fee falls they are below the fee of the block that they were quoted at.
-pub(crate) fn honour_quote(
+/// Lets a call run at the next block's base fee if its price covers that fee but not the base fee
+/// of `view`.
+///
+/// The node quotes prices for the next block. While the base fee falls, a quoted price is below the
+/// base fee of the current block, and a call with that price would otherwise fail.
+pub(crate) fn honour_quoted_base_fee(
     rpc: &Rpc,
     view: &mut View,
     request: &CallRequest,
 ) -> Result<(), RpcError> {
-    let own = view.header.base_fee_per_gas.unwrap_or_default();
-    if !covers(request, own) {
-        let next = fee_above(rpc, view.height)?;
-        if covers(request, next) {
-            view.header.base_fee_per_gas = Some(next);
+    let current_base_fee = view.header.base_fee_per_gas.unwrap_or_default();
+    if !covers_base_fee(request, current_base_fee) {
+        let following_base_fee = base_fee_after(rpc, view.height)?;
+        if covers_base_fee(request, following_base_fee) {
+            view.header.base_fee_per_gas = Some(following_base_fee);
         }
     }
     Ok(())
 }
 
-/// Whether a call may run at this base fee. One without a price pays none.
-pub(crate) fn covers(request: &CallRequest, base_fee: u64) -> bool {
+/// Returns whether a call may run at this base fee. A call without a price pays no fee, so it may.
+pub(crate) fn covers_base_fee(request: &CallRequest, base_fee: u64) -> bool {
     let price = request
         .gas_price
         .or(request.max_fee_per_gas)
@@ -77,103 +80,118 @@ pub(crate) fn covers(request: &CallRequest, base_fee: u64) -> bool {
     price == 0 || price >= base_fee.into()
 }
 
-/// `eth_gasPrice`: what a transaction without fee fields should offer.
+/// Answers `eth_gasPrice`: what a transaction without fee fields should offer.
 pub(crate) fn gas_price(rpc: &RpcCall) -> Answer {
     let head = rpc.chain().head();
     let price = u128::from(next_fee(rpc, &head)) + suggested_tip(rpc)?;
     rpc.json(&U256::from(price))
 }
 
-/// `eth_maxPriorityFeePerGas`.
+/// Answers `eth_maxPriorityFeePerGas`.
 pub(crate) fn priority_fee(rpc: &RpcCall) -> Answer {
     rpc.json(&U256::from(suggested_tip(rpc)?))
 }
 
-/// `eth_baseFee`: that of the next block.
+/// Answers `eth_baseFee` with the base fee of the next block.
 pub(crate) fn base_fee(rpc: &RpcCall) -> Answer {
     rpc.json(&U256::from(next_fee(rpc, &rpc.chain().head())))
 }
 
-/// `eth_blobBaseFee`.
+/// Answers `eth_blobBaseFee`.
 pub(crate) fn blob_base_fee(rpc: &RpcCall) -> Answer {
     rpc.json(&U256::from(BLOB_BASE_FEE))
 }
 
-/// A tip that gets a transaction into the next blocks.
+/// Returns a tip that gets a transaction into the next blocks.
 pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
-    if rpc.chain().next_params().base_fee_floor == 0 {
+    let is_gas_free = rpc.chain().next_params().base_fee_floor == 0;
+    if is_gas_free {
         return Ok(0);
     }
+
     let head = rpc.chain().head();
-    let outbidding = rpc
+    let tip_to_outbid_pool = rpc
         .context
         .txpool
         .tip_to_beat(next_fee(rpc, &head))
         .map_or(0, |tip| tip.saturating_add(1));
-    Ok(usual_tip(rpc, &head)?.max(outbidding).min(HIGHEST_TIP))
+    Ok(usual_tip(rpc, &head)?
+        .max(tip_to_outbid_pool)
+        .min(MAX_SUGGESTED_TIP))
 }
 
-/// The tip that recent blocks suggest.
+/// Returns the tip that recent blocks suggest.
 fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     let cached = {
         let cache = rpc.tips.lock();
-        cache.tip.filter(|_| cache.head == head.hash)
+        cache.tip.filter(|_| cache.head_hash == head.hash)
     };
     if let Some(tip) = cached {
         return Ok(tip);
     }
+
     let newest = head.header.number;
-    let (mut used, mut room, mut tips) = (0_u128, 0_u128, Vec::new());
     let oldest = newest.saturating_sub(SAMPLE_BLOCKS - 1);
-    for height in oldest.max(lowest_held(rpc))..=newest {
+    let mut total_gas_used = 0_u128;
+    let mut total_gas_limit = 0_u128;
+    let mut tips = Vec::new();
+    for height in oldest.max(oldest_contiguous_height(rpc))..=newest {
         let Some(stored) = rpc.block_at(height)? else {
             continue;
         };
-        used += u128::from(stored.block.header.gas_used);
-        room += u128::from(stored.block.header.gas_limit);
+        total_gas_used += u128::from(stored.block.header.gas_used);
+        total_gas_limit += u128::from(stored.block.header.gas_limit);
         tips.extend(rewards(&stored).into_iter().map(|(tip, _)| tip));
     }
     tips.sort_unstable();
-    let tip = if used * 2 < room || tips.is_empty() {
-        LEAST_TIP
+
+    let is_less_than_half_full = total_gas_used * 2 < total_gas_limit;
+    let tip = if is_less_than_half_full || tips.is_empty() {
+        MIN_SUGGESTED_TIP
     } else {
-        tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(LEAST_TIP)
+        tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(MIN_SUGGESTED_TIP)
     };
+
     let mut cache = rpc.tips.lock();
     *cache = TipCache {
-        head: head.hash,
+        head_hash: head.hash,
         tip: Some(tip),
     };
     Ok(tip)
 }
 
-/// Returns the height from which on the node holds every block. After a restore or a state sync, that is close to the head.
-fn lowest_held(rpc: &Rpc) -> u64 {
+/// Returns the height from which on the node holds every block. After a restore or a state sync,
+/// that height is close to the head.
+fn oldest_contiguous_height(rpc: &Rpc) -> u64 {
     let oldest = rpc.chain().oldest_block();
-    match rpc.chain().origin().is_history_complete(oldest) {
-        true => rpc.origin_height(),
-        false => oldest.0,
+    if rpc.chain().origin().is_history_complete(oldest) {
+        rpc.origin_height()
+    } else {
+        oldest.0
     }
 }
 
-/// Tip and gas of each transaction of a block.
+/// Returns the effective tip and the gas used of each transaction of a block.
 fn rewards(stored: &StoredBlock) -> Vec<(u128, u64)> {
     let base_fee = stored.block.header.base_fee_per_gas.unwrap_or_default();
-    let pairs = stored.block.transactions.iter().zip(&stored.receipts);
-    pairs
+    stored
+        .block
+        .transactions
+        .iter()
+        .zip(&stored.receipts)
         .map(|(tx, receipt)| (tx.effective_tip(base_fee).unwrap_or(0), receipt.gas_used))
         .collect()
 }
 
 /// A request for the history of fees.
 pub(crate) struct History {
-    count: u64,
-    newest: BlockParam,
+    block_count: u64,
+    newest_block: BlockParam,
     percentiles: Option<Vec<f64>>,
 }
 
 impl History {
-    /// Reads the parameters of `eth_feeHistory`.
+    /// Parses the parameters of `eth_feeHistory`.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let Count(count) = params.required(0)?;
@@ -182,31 +200,21 @@ impl History {
         let percentiles = percentiles
             .map(|list| list.0)
             .filter(|list| !list.is_empty());
-        for (i, p) in percentiles.iter().flatten().enumerate() {
-            if !(0.0..=100.0).contains(p) {
-                return Err(RpcError::server(format!("invalid reward percentile: {p}")));
-            }
-            let before = percentiles.as_ref().and_then(|l| l.get(i.checked_sub(1)?));
-            if let Some(before) = before
-                && p < before
-            {
-                return Err(RpcError::server(format!(
-                    "invalid reward percentile: #{}:{before} > #{i}:{p}",
-                    i - 1
-                )));
-            }
+        if let Some(percentiles) = &percentiles {
+            check_percentiles(percentiles)?;
         }
+
         Ok(Self {
-            count: count.min(MAX_HISTORY_BLOCKS),
-            newest,
+            block_count: count.min(MAX_HISTORY_BLOCKS),
+            newest_block: newest,
             percentiles,
         })
     }
 
-    /// `eth_feeHistory`: base fees of N blocks and of the one that comes next.
+    /// Answers `eth_feeHistory`. The base fees include that of the block after the requested range.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let head = rpc.head_height();
-        let newest = match self.newest {
+        let newest = match self.newest_block {
             BlockParam::Number(number) if number > head => {
                 return Err(RpcError::server(format!(
                     "request beyond head block: requested {number}, head {head}"
@@ -214,12 +222,16 @@ impl History {
             }
             block => rpc.height(block)?.ok_or_else(|| unknown_block(block))?,
         };
-        // The answer names its oldest block, so a shorter range misleads nobody.
-        let count = self.count.min(newest + 1 - lowest_held(rpc).min(newest));
+
+        // Shorten the range to the blocks that this node holds. That misleads nobody, because the
+        // answer names its oldest block.
+        let held_count = newest + 1 - oldest_contiguous_height(rpc).min(newest);
+        let count = self.block_count.min(held_count);
         let mut history = FeeHistory::default();
         if count == 0 {
             return rpc.json(&history);
         }
+
         history.oldest_block = newest + 1 - count;
         let mut reward = Vec::new();
         for height in history.oldest_block..=newest {
@@ -227,6 +239,7 @@ impl History {
             let stored = rpc.block_at(height)?.ok_or_else(|| {
                 RpcError::internal(format!("block {height} is missing from the store"))
             })?;
+
             let header = &stored.block.header;
             let base_fee = header.base_fee_per_gas.unwrap_or_default();
             history.base_fee_per_gas.push(base_fee.into());
@@ -238,26 +251,51 @@ impl History {
                 reward.push(at_percentiles(rewards(&stored), percentiles));
             }
         }
+
         history
             .base_fee_per_gas
-            .push(fee_above(rpc, newest)?.into());
+            .push(base_fee_after(rpc, newest)?.into());
         history.base_fee_per_blob_gas.push(BLOB_BASE_FEE);
         history.reward = self.percentiles.as_ref().map(|_| reward);
         rpc.json(&history)
     }
 }
 
-/// Tips at ascending percentiles of the gas used, as geth computes them; zeros for an empty block.
+/// Checks that the percentiles are between 0 and 100, and in ascending order.
+fn check_percentiles(percentiles: &[f64]) -> Result<(), RpcError> {
+    for (index, percentile) in percentiles.iter().enumerate() {
+        if !(0.0..=100.0).contains(percentile) {
+            return Err(RpcError::server(format!(
+                "invalid reward percentile: {percentile}"
+            )));
+        }
+
+        if let Some(previous_index) = index.checked_sub(1)
+            && let Some(previous) = percentiles.get(previous_index)
+            && percentile < previous
+        {
+            return Err(RpcError::server(format!(
+                "invalid reward percentile: #{previous_index}:{previous} > #{index}:{percentile}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the tips at ascending percentiles of the gas used, as geth computes them. An empty block
+/// gives zeros.
 fn at_percentiles(mut rewards: Vec<(u128, u64)>, percentiles: &[f64]) -> Vec<u128> {
     rewards.sort_unstable();
-    let total: u64 = rewards.iter().map(|(_, gas)| gas).sum();
-    let (mut index, mut reached) = (0, rewards.first().map_or(0, |(_, gas)| *gas));
+    let total_gas: u64 = rewards.iter().map(|(_, gas)| gas).sum();
+
+    let mut index = 0;
+    let mut cumulative_gas = rewards.first().map_or(0, |(_, gas)| *gas);
     let mut tips = Vec::with_capacity(percentiles.len());
     for percentile in percentiles {
-        let threshold = (total as f64 * percentile / 100.0) as u64;
-        while reached < threshold && index + 1 < rewards.len() {
+        let threshold = (total_gas as f64 * percentile / 100.0) as u64;
+        while cumulative_gas < threshold && index + 1 < rewards.len() {
             index += 1;
-            reached += rewards[index].1;
+            cumulative_gas += rewards[index].1;
         }
         tips.push(rewards.get(index).map_or(0, |(tip, _)| *tip));
     }

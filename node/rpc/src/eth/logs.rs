@@ -1,6 +1,8 @@
-//! Searches for logs, bounded by time and the size of the response, and optionally in blocks and results.
+//! Log searches. They are limited by time and response size, and optionally by the number of blocks
+//! and of logs.
 //!
-//! Each log is encoded into the response as it is found, so a search holds one block beyond the budget for answers.
+//! Each log is encoded into the response as it is found, so a search holds only one block outside
+//! the memory budget that all answers share.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -21,14 +23,14 @@ use crate::{
 
 /// Part of a call's time that is reserved for writing the last block's logs, so that a filter's
 /// client receives what was found.
-const WRITE_TIME: Duration = Duration::from_secs(1);
-/// Blocks that are looked up in the index of logs at once: half a megabyte of heights at most.
-const INDEX_STEP: u64 = 1 << 16;
-/// A poll starts no further block once it fills one of this many shares of a response: clients poll several filters in
-/// one batch.
+const RESERVED_WRITE_TIME: Duration = Duration::from_secs(1);
+/// How many blocks one lookup in the log index covers. It returns at most 512 KiB of heights.
+const BLOCKS_PER_INDEX_LOOKUP: u64 = 1 << 16;
+/// The response limit divided by this number is the size at which a filter's poll starts no further
+/// block. That leaves room for the other filters that a client polls in the same batch.
 const PAGES_PER_RESPONSE: usize = 4;
 
-/// `eth_getLogs`, `eth_getFilterLogs`.
+/// Answers `eth_getLogs` and `eth_getFilterLogs`.
 pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     let head = rpc.head_height();
     let (from, to) = match query.blocks() {
@@ -39,46 +41,54 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
             (height, height)
         }
         Blocks::Range(from, to) => {
-            let number = |block| match block {
+            let height_of = |block| match block {
                 BlockParam::Number(number) => number,
                 _ => head,
             };
-            let (from, to) = (number(from), number(to));
-            let wrong = |text: &str| Err(RpcError::invalid_params(text.into()));
-            if from > to && matches!(query.blocks(), Blocks::Range(_, BlockParam::Number(_))) {
-                return wrong("invalid block range params");
+            let from = height_of(from);
+            let to = height_of(to);
+
+            let invalid = |text: &str| Err(RpcError::invalid_params(text.into()));
+            let ends_at_number = matches!(query.blocks(), Blocks::Range(_, BlockParam::Number(_)));
+            if from > to && ends_at_number {
+                return invalid("invalid block range params");
             }
             if from.max(to) > head {
-                return wrong("block range extends beyond current head block");
+                return invalid("block range extends beyond current head block");
             }
             (from, to)
         }
     };
-    let most = rpc.limits().max_log_blocks;
-    if to - from >= most && terms(query).is_empty() {
+
+    // Only a query without addresses and topics has a limited range: the index cannot narrow it.
+    let max_blocks = rpc.limits().max_log_blocks;
+    if to - from >= max_blocks && index_terms(query).is_empty() {
         return Err(RpcError::limit(format!(
-            "exceed maximum block range: {most}; {NARROW} (RPC_MAX_LOG_BLOCKS); with an address or a topic there is \
+            "exceed maximum block range: {max_blocks}; {NARROW} (RPC_MAX_LOG_BLOCKS); with an address or a topic there is \
                  no limit"
         )));
     }
-    need_blocks(rpc, from, to)?;
+    check_blocks_held(rpc, from, to)?;
+
     let mut search = Search::new(rpc, query, from)?;
-    // Backfill writes a block before its entries in the index, so one below the oldest is read directly.
-    let is_single = from.max(rpc.origin_height() + 1) >= to;
-    let limit = match is_single && to < rpc.chain().oldest_block().0 {
-        true => {
-            search.next = to;
-            search.append_block(to)?
-        }
-        false => search.run(to, usize::MAX)?,
+    // Backfill writes a block before its index entries, so a single block below the oldest height
+    // is read directly, without the index.
+    let is_single_block = from.max(rpc.origin_height() + 1) >= to;
+    let exceeded_limit = if is_single_block && to < rpc.chain().oldest_block().0 {
+        search.next_height = to;
+        search.append_block(to)?
+    } else {
+        search.run(to, usize::MAX)?
     };
-    match limit {
+
+    match exceeded_limit {
         None => search.finish(),
         Some(limit) => Err(search.refusal(limit)),
     }
 }
 
-/// `eth_getFilterChanges`: returns the logs of one or more whole blocks, and the first block after those.
+/// Returns a page for `eth_getFilterChanges`: the logs of one or more whole blocks, and the height
+/// at which the next page starts.
 pub(crate) fn page(
     rpc: &RpcCall,
     query: &LogQuery,
@@ -87,11 +97,13 @@ pub(crate) fn page(
 ) -> Result<(AnswerBuffer, u64), RpcError> {
     rpc.check_origin(from)?;
     let mut search = Search::new(rpc, query, from)?;
-    let limit = search.run(to, rpc.limits().max_response_bytes / PAGES_PER_RESPONSE)?;
-    let next = search.next;
-    match limit {
-        Some(limit) if next == from => Err(search.refusal(limit)),
-        _ => Ok((search.finish()?, next)),
+    let exceeded_limit = search.run(to, rpc.limits().max_response_bytes / PAGES_PER_RESPONSE)?;
+
+    // A limit is an error only if the search made no progress. Otherwise the next poll continues.
+    let next_height = search.next_height;
+    match exceeded_limit {
+        Some(limit) if next_height == from => Err(search.refusal(limit)),
+        _ => Ok((search.finish()?, next_height)),
     }
 }
 
@@ -101,24 +113,25 @@ enum SearchLimit {
     /// The time of a call.
     Time,
     /// The number of logs.
-    Results,
+    LogCount,
     /// The size of a response.
-    Response,
+    ResponseSize,
     /// The memory that all responses share.
-    Budget,
+    MemoryBudget,
 }
 
 /// A search in progress.
 struct Search<'a> {
     rpc: &'a RpcCall,
     query: &'a LogQuery,
-    from: u64,
-    /// First block that was not searched to its end.
-    next: u64,
-    /// `[` and the logs before `next`. A comma follows each; the last one reserves the place of `]`.
+    first_height: u64,
+    /// The first block that was not searched to its end.
+    next_height: u64,
+    /// `[` and the logs below `next_height`. A comma follows each log; the last comma reserves the
+    /// byte for `]`.
     json: AnswerBuffer,
-    /// Logs in `json`.
-    count: usize,
+    /// The number of logs in `json`.
+    log_count: usize,
 }
 
 impl<'a> Search<'a> {
@@ -128,38 +141,42 @@ impl<'a> Search<'a> {
         Ok(Self {
             rpc,
             query,
-            from,
-            next: from,
+            first_height: from,
+            next_height: from,
             json,
-            count: 0,
+            log_count: 0,
         })
     }
 
-    /// Searches up to and including block `to`, until it has more than `enough_bytes` or reaches a limit.
+    /// Searches up to and including block `to`, or until the result exceeds `enough_bytes`.
+    /// Returns the limit that ended the search, if any.
     fn run(&mut self, to: u64, enough_bytes: usize) -> Result<Option<SearchLimit>, RpcError> {
-        let (rpc, terms) = (self.rpc, terms(self.query));
-        while self.next <= to {
+        let rpc = self.rpc;
+        let terms = index_terms(self.query);
+
+        while self.next_height <= to {
             if rpc.call_deadline.is_over() {
                 return Ok(Some(SearchLimit::Time));
             }
-            let end = to.min(self.next.saturating_add(INDEX_STEP - 1));
+
+            let end = to.min(self.next_height.saturating_add(BLOCKS_PER_INDEX_LOOKUP - 1));
             let heights = rpc
                 .chain()
                 .indexes()
-                .blocks_with_logs(&terms, self.next..=end);
+                .blocks_with_logs(&terms, self.next_height..=end);
             for Height(height) in heights.map_err(RpcError::internal)? {
-                self.next = height;
+                self.next_height = height;
                 if self.json.len() > enough_bytes {
                     return Ok(None);
                 }
-                if rpc.call_deadline.left() <= WRITE_TIME {
+                if rpc.call_deadline.left() <= RESERVED_WRITE_TIME {
                     return Ok(Some(SearchLimit::Time));
                 }
                 if let Some(limit) = self.append_block(height)? {
                     return Ok(Some(limit));
                 }
             }
-            self.next = end + 1;
+            self.next_height = end + 1;
         }
         Ok(None)
     }
@@ -172,89 +189,105 @@ impl<'a> Search<'a> {
         if block.receipts_lost() {
             return Err(receipts_lost(height));
         }
-        let (bytes, count) = (self.json.len(), self.count);
+
+        let bytes_before = self.json.len();
+        let log_count_before = self.log_count;
         let exceeded = block.visit_logs(
             |log| self.query.matches(log),
-            |place, log| {
+            |position, log| {
                 // The first block is exempt, since no smaller range exists.
-                if height > self.from && self.count >= self.rpc.limits().max_logs {
-                    return ControlFlow::Break(Ok(SearchLimit::Results));
+                if height > self.first_height && self.log_count >= self.rpc.limits().max_logs {
+                    return ControlFlow::Break(Ok(SearchLimit::LogCount));
                 }
-                self.count += 1;
-                let written = self.json.push_json(&convert::log(&block, place, log));
+
+                self.log_count += 1;
+                let written = self.json.push_json(&convert::log(&block, position, log));
                 let Err(error) = written.and_then(|()| self.json.push(b",")) else {
                     return ControlFlow::Continue(());
                 };
                 ControlFlow::Break(match error.kind {
                     ErrorKind::Timeout => Ok(SearchLimit::Time),
-                    ErrorKind::ResponseTooLarge => Ok(SearchLimit::Response),
-                    ErrorKind::Limit => Ok(SearchLimit::Budget),
+                    ErrorKind::ResponseTooLarge => Ok(SearchLimit::ResponseSize),
+                    ErrorKind::Limit => Ok(SearchLimit::MemoryBudget),
                     _ => Err(error),
                 })
             },
         );
         let exceeded = exceeded.map_err(unreadable)?.transpose()?;
+
         if exceeded.is_some() {
-            self.json.truncate(bytes);
-            self.count = count;
+            self.json.truncate(bytes_before);
+            self.log_count = log_count_before;
         }
         Ok(exceeded)
     }
 
     /// Returns the list of logs.
     fn finish(mut self) -> Answer {
-        if self.count > 0 {
+        // Remove the trailing comma.
+        if self.log_count > 0 {
             self.json.truncate(self.json.len() - 1);
         }
         self.json.push(b"]")?;
         Ok(self.json)
     }
 
-    /// Returns the error that names a limit. Earlier releases of graph-node narrow their range on code -32005 alone.
+    /// Returns the error that names a limit. Earlier releases of graph-node narrow their range only
+    /// on error code -32005.
     fn refusal(&self, limit: SearchLimit) -> RpcError {
         let limits = self.rpc.limits();
         let mib = limits.max_response_bytes >> 20;
         let busy = "limit exceeded: the node is sending too many large answers";
-        // A batch begins with `[`.
+        // Only the opening `[` precedes the first call of a batch.
         let is_first_call = self.rpc.batch_bytes <= 1;
+        let is_at_first_block = self.next_height == self.first_height;
+
         match limit {
             SearchLimit::Time => RpcError::timeout(format!(
                 "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
             )),
-            SearchLimit::Results => too_many_logs(limits.max_logs),
-            SearchLimit::Response if self.next == self.from && is_first_call => RpcError::new(
+            SearchLimit::LogCount => too_many_logs(limits.max_logs),
+            SearchLimit::ResponseSize if is_at_first_block && is_first_call => RpcError::new(
                 ErrorKind::ResponseTooLarge,
                 format!(
                     "response too large: the logs of block {} do not fit the {mib} MiB limit (RPC_MAX_ANSWER_MIB); \
                      ask for fewer addresses or topics",
-                    self.next
+                    self.next_height
                 ),
             ),
-            SearchLimit::Response => too_many_bytes(limits.max_response_bytes),
-            SearchLimit::Budget if self.next == self.from => {
+            SearchLimit::ResponseSize => too_many_bytes(limits.max_response_bytes),
+            SearchLimit::MemoryBudget if is_at_first_block => {
                 RpcError::limit(format!("{busy}; try again"))
             }
-            // Concurrent searches of wide ranges exhaust the budget before any of them fills a response.
-            SearchLimit::Budget => RpcError::limit(format!("{busy}; {NARROW} for now; try again")),
+            // Concurrent searches of wide ranges exhaust the budget before any of them fills a
+            // response.
+            SearchLimit::MemoryBudget => {
+                RpcError::limit(format!("{busy}; {NARROW} for now; try again"))
+            }
         }
     }
 }
 
-/// What the index of logs is asked for: the addresses, and the topics at each position.
-fn terms(query: &LogQuery) -> Vec<Vec<LogTerm>> {
+/// Returns the terms to look up in the log index: a group for the addresses, and a group for the
+/// topics at each position. Empty groups are left out.
+fn index_terms(query: &LogQuery) -> Vec<Vec<LogTerm>> {
     let addresses = query.addresses().iter().map(LogTerm::address).collect();
-    let topics = (0..).zip(query.topics());
-    let topics = topics.map(|(position, topics)| {
-        let terms = topics.iter().map(|topic| LogTerm::topic(position, topic));
-        terms.collect()
+    let topic_groups = (0..).zip(query.topics()).map(|(position, topics)| {
+        topics
+            .iter()
+            .map(|topic| LogTerm::topic(position, topic))
+            .collect()
     });
-    let groups = std::iter::once(addresses).chain(topics);
-    groups.filter(|group: &Vec<_>| !group.is_empty()).collect()
+
+    std::iter::once(addresses)
+        .chain(topic_groups)
+        .filter(|group: &Vec<_>| !group.is_empty())
+        .collect()
 }
 
-/// Refuses a search of blocks that this node lacks. The index lacks them too, so that the answer would be incomplete
-/// without a sign of it.
-fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
+/// Refuses a search of blocks that this node lacks. The index lacks them too, so the answer would
+/// be silently incomplete.
+fn check_blocks_held(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
     rpc.check_origin(from)?;
     let origin = rpc.chain().origin();
     // The genesis block has no logs.
@@ -263,11 +296,14 @@ fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
     if from > to || from > oldest || origin.is_history_complete(Height(oldest)) {
         return Ok(());
     }
-    // A single one may be there: blocks that change the validators stay.
+
+    // A range that starts below the oldest block has gaps. A single block there may still be held,
+    // because blocks that change the validator set are kept.
     if from < oldest && from < to {
         return Err(rpc.not_held(from));
     }
-    // A node that has copied its state gets the receipts of such blocks later.
+
+    // A node that joined by state sync gets the receipts of such blocks later.
     match rpc.block_at(from)? {
         Some(stored) => need_receipts(&stored),
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! The `eth` methods, by what they read.
+//! The `eth` methods, grouped by what they read.
 
 pub(super) mod account_rules;
 pub(super) mod accounts;

@@ -12,68 +12,78 @@ use serde::{Serialize, Serializer};
 use super::fees::next_fee;
 use crate::{Answer, call::RpcCall, convert};
 
-/// The two parts of the pool in geth's form.
+/// The two sections into which geth divides the pool.
 #[derive(Serialize)]
-struct Parts<T> {
+struct PoolSections<T> {
     pending: T,
     queued: T,
 }
 
 /// How a transaction is shown.
 #[derive(Clone, Copy)]
-pub(crate) enum Form {
-    /// Whole.
-    Whole,
-    /// As a line for people.
-    Line,
+pub(crate) enum TransactionFormat {
+    /// As an object with all fields.
+    Full,
+    /// As one human-readable line.
+    Summary,
 }
 
-/// Transactions of a sender by nonce, made one by one while they are written.
-struct ByNonce<'a>(&'a [Tx], Form);
+/// Transactions of a sender by nonce, converted one at a time while they are serialized.
+struct ByNonce<'a>(&'a [Tx], TransactionFormat);
 
 impl Serialize for ByNonce<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self(txs, form) = *self;
-        match form {
-            Form::Whole => {
+        let Self(txs, format) = *self;
+        match format {
+            TransactionFormat::Full => {
                 serializer.collect_map(txs.iter().map(|tx| (tx.nonce(), convert::pending(tx))))
             }
-            Form::Line => serializer.collect_map(txs.iter().map(|tx| (tx.nonce(), line(tx)))),
+            TransactionFormat::Summary => {
+                serializer.collect_map(txs.iter().map(|tx| (tx.nonce(), summary_line(tx))))
+            }
         }
     }
 }
 
-fn line(tx: &Tx) -> String {
+fn summary_line(tx: &Tx) -> String {
     let to = match tx.envelope().to() {
         Some(to) => to.to_string(),
         None => "contract creation".to_owned(),
     };
-    let (value, gas, price) = (tx.value(), tx.gas_limit(), tx.max_fee_per_gas());
+    let value = tx.value();
+    let gas = tx.gas_limit();
+    let price = tx.max_fee_per_gas();
     format!("{to}: {value} wei + {gas} gas × {price} wei")
 }
 
-/// One part of the pool by sender, with checksums, and nonce.
+/// Returns one section of the pool, keyed by checksummed sender address and then by nonce.
 fn by_sender<'a>(
-    all: &'a [SenderContent],
-    part: fn(&SenderContent) -> &[Tx],
-    form: Form,
+    senders: &'a [SenderContent],
+    section: fn(&SenderContent) -> &[Tx],
+    format: TransactionFormat,
 ) -> BTreeMap<String, ByNonce<'a>> {
-    let senders = all.iter().filter(|sender| !part(sender).is_empty());
     senders
-        .map(|content| (content.sender.to_string(), ByNonce(part(content), form)))
+        .iter()
+        .filter(|content| !section(content).is_empty())
+        .map(|content| {
+            (
+                content.sender.to_string(),
+                ByNonce(section(content), format),
+            )
+        })
         .collect()
 }
 
-/// `txpool_content`, `txpool_inspect`: everything.
-pub(crate) fn content(rpc: &RpcCall, form: Form) -> Answer {
+/// Answers `txpool_content` and `txpool_inspect` with the whole pool.
+pub(crate) fn content(rpc: &RpcCall, format: TransactionFormat) -> Answer {
     let all = rpc.context.txpool.content();
-    rpc.json(&Parts {
-        pending: by_sender(&all, |sender| &sender.pending, form),
-        queued: by_sender(&all, |sender| &sender.queued, form),
+    rpc.json(&PoolSections {
+        pending: by_sender(&all, |sender| &sender.pending, format),
+        queued: by_sender(&all, |sender| &sender.queued, format),
     })
 }
 
-/// `txpool_contentFrom`: that of one sender.
+/// Answers `txpool_contentFrom` with the transactions of one sender.
 pub(crate) fn content_from(rpc: &RpcCall, address: &Address) -> Answer {
     let all = rpc.context.txpool.content();
     let found = all.iter().find(|content| content.sender == *address);
@@ -81,39 +91,41 @@ pub(crate) fn content_from(rpc: &RpcCall, address: &Address) -> Answer {
         Some(content) => (&content.pending, &content.queued),
         None => (&[], &[]),
     };
-    rpc.json(&Parts {
-        pending: ByNonce(pending, Form::Whole),
-        queued: ByNonce(queued, Form::Whole),
+    rpc.json(&PoolSections {
+        pending: ByNonce(pending, TransactionFormat::Full),
+        queued: ByNonce(queued, TransactionFormat::Full),
     })
 }
 
-/// `txpool_besuPendingTransactions`: the first transactions by sender and nonce. As in Besu, queued ones count too.
+/// Answers `txpool_besuPendingTransactions` with the first transactions, ordered by sender and
+/// nonce. As in Besu, queued transactions are included.
 pub(crate) fn list(rpc: &RpcCall, limit: u64) -> Answer {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let txs = rpc.context.txpool.starting_at(Address::ZERO, 0, limit);
     rpc.json(&convert::Pending(&txs))
 }
 
-/// A transaction that left the pool without a block.
+/// Why a transaction left the pool without being included in a block.
 #[derive(Serialize)]
-struct Dropped {
+struct DropNotice {
     reason: &'static str,
     message: String,
 }
 
-/// `txpool_dropped`: why this node's pool dropped a transaction; `null` when it did not, or no longer remembers it.
+/// Answers `txpool_dropped` with the reason why this node's pool dropped a transaction, or with
+/// `null` if the pool did not drop it or has forgotten it.
 pub(crate) fn dropped(rpc: &RpcCall, hash: &B256) -> Answer {
     let reason = rpc.context.txpool.dropped(hash);
-    rpc.json(&reason.map(|reason| Dropped {
+    rpc.json(&reason.map(|reason| DropNotice {
         reason: reason.code(),
         message: reason.to_string(),
     }))
 }
 
-/// `txpool_status`.
+/// Answers `txpool_status`.
 pub(crate) fn status(rpc: &RpcCall) -> Answer {
     let stats = rpc.context.txpool.stats();
-    rpc.json(&Parts {
+    rpc.json(&PoolSections {
         pending: U64::from(stats.executable),
         queued: U64::from(stats.count - stats.executable),
     })
@@ -121,28 +133,28 @@ pub(crate) fn status(rpc: &RpcCall) -> Answer {
 
 /// A page of the pool.
 #[derive(Serialize)]
-struct Page {
+struct PoolPage {
     total: U64,
-    transactions: Vec<Waiting>,
+    transactions: Vec<WaitingTransaction>,
 }
 
 #[derive(Serialize)]
-struct Waiting {
+struct WaitingTransaction {
     transaction: Transaction,
     #[serde(flatten)]
-    why: WhyWaiting,
+    why: WaitStatus,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct WhyWaiting {
+struct WaitStatus {
     status: &'static str,
     reason: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_nonce: Option<U64>,
 }
 
-impl From<WaitReason> for WhyWaiting {
+impl From<WaitReason> for WaitStatus {
     fn from(reason: WaitReason) -> Self {
         Self {
             status: if reason.is_queued() {
@@ -156,23 +168,27 @@ impl From<WaitReason> for WhyWaiting {
     }
 }
 
-/// `txpool_waiting`: why one transaction waits; `null` when it is not in this node's pool.
+/// Answers `txpool_waiting` with the reason why a transaction waits, or with `null` if it is not in
+/// this node's pool.
 pub(crate) fn waiting(rpc: &RpcCall, hash: &B256) -> Answer {
     let base_fee = next_fee(rpc, &rpc.chain().head());
     let reason = rpc.context.txpool.wait_reason(hash, base_fee);
-    rpc.json(&reason.map(WhyWaiting::from))
+    rpc.json(&reason.map(WaitStatus::from))
 }
 
-/// `axolotl_poolTransactions`: a part of the pool, with why each transaction waits.
+/// Answers `axolotl_poolTransactions` with a page of the pool, and why each transaction waits.
 pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     let base_fee = next_fee(rpc, &rpc.chain().head());
     let found = rpc.context.txpool.waiting(offset, limit, base_fee);
-    let transactions = found.transactions.iter().map(|(tx, reason)| Waiting {
-        transaction: convert::pending(tx),
-        why: WhyWaiting::from(*reason),
-    });
-    rpc.json(&Page {
+    let transactions = found
+        .transactions
+        .iter()
+        .map(|(tx, reason)| WaitingTransaction {
+            transaction: convert::pending(tx),
+            why: WaitStatus::from(*reason),
+        });
+    rpc.json(&PoolPage {
         total: U64::from(found.total),
         transactions: transactions.collect(),
     })

@@ -1,4 +1,4 @@
-//! Calls, and changes of state and block for them, as clients describe them.
+//! The JSON forms in which clients describe calls, state overrides and block overrides.
 
 use std::collections::BTreeMap;
 
@@ -56,20 +56,22 @@ impl From<Access> for AccessListItem {
 }
 
 impl Description {
-    /// Checks that the members fit together and the chain.
+    /// Converts the description into a request, after checking that its members agree with each
+    /// other and with the chain.
     pub(crate) fn into_request(self, chain_id: u64) -> Result<CallRequest, RpcError> {
-        let wrong = |text: String| Err(RpcError::server(text));
-        if self.gas_price.is_some()
-            && (self.max_fee_per_gas.is_some() || self.max_priority_fee_per_gas.is_some())
-        {
-            return wrong(
+        let invalid = |text: String| Err(RpcError::server(text));
+
+        let has_eip1559_fees =
+            self.max_fee_per_gas.is_some() || self.max_priority_fee_per_gas.is_some();
+        if self.gas_price.is_some() && has_eip1559_fees {
+            return invalid(
                 "both gasPrice and (maxFeePerGas or maxPriorityFeePerGas) specified".into(),
             );
         }
         if let (Some(fee), Some(tip)) = (&self.max_fee_per_gas, &self.max_priority_fee_per_gas)
             && fee < tip
         {
-            return wrong(format!(
+            return invalid(format!(
                 "maxFeePerGas ({:#x}) < maxPriorityFeePerGas ({:#x})",
                 fee.0, tip.0
             ));
@@ -77,21 +79,25 @@ impl Description {
         if let Some(Quantity(have)) = self.chain_id
             && have != chain_id
         {
-            return wrong(format!(
+            return invalid(format!(
                 "chainId does not match node's (have={have}, want={chain_id})"
             ));
         }
-        if self.blob_versioned_hashes.is_some_and(|h| !h.is_empty()) {
-            return wrong("transaction type not supported".into());
+        if self
+            .blob_versioned_hashes
+            .is_some_and(|hashes| !hashes.is_empty())
+        {
+            return invalid("transaction type not supported".into());
         }
         if let (Some(data), Some(input)) = (&self.data, &self.input)
             && data != input
         {
-            return wrong(
+            return invalid(
                 "both \"data\" and \"input\" are set and not equal. Please use \"input\" to pass transaction call data"
                     .into(),
             );
         }
+
         let price = |price: Option<Price>| price.map(|price| price.0);
         let accesses = self.access_list.unwrap_or_default().into_iter();
         Ok(CallRequest {
@@ -129,17 +135,18 @@ pub(crate) struct AccountOverride {
 /// State overrides by account.
 pub(crate) type AccountOverrides = BTreeMap<Address, AccountOverride>;
 
-/// Reads state overrides.
+/// Converts a client's state overrides into the ledger's form.
 ///
 /// # Errors
 /// When the storage of an account is both replaced and changed.
 pub(crate) fn state_overrides(described: AccountOverrides) -> Result<StateOverrides, RpcError> {
-    let one = |(address, account): (Address, AccountOverride)| {
+    let convert_account = |(address, account): (Address, AccountOverride)| {
         if account.state.is_some() && account.state_diff.is_some() {
             return Err(RpcError::server(format!(
                 "account {address} has both 'state' and 'stateDiff'"
             )));
         }
+
         let account = StateOverride {
             balance: account.balance.map(|balance| balance.0),
             nonce: account.nonce.map(|nonce| nonce.0),
@@ -150,7 +157,8 @@ pub(crate) fn state_overrides(described: AccountOverrides) -> Result<StateOverri
         };
         Ok((address, account))
     };
-    described.into_iter().map(one).collect()
+
+    described.into_iter().map(convert_account).collect()
 }
 
 /// Overrides of header fields, with geth's names and the older ones.
@@ -158,7 +166,7 @@ pub(crate) fn state_overrides(described: AccountOverrides) -> Result<StateOverri
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BlockOverrides {
     pub(crate) number: Option<Quantity>,
-    /// Of no effect, as in geth since the merge.
+    /// Has no effect, as in geth since the merge.
     difficulty: Option<Word>,
     pub(crate) time: Option<Quantity>,
     gas_limit: Option<Quantity>,
@@ -174,7 +182,7 @@ pub(crate) struct BlockOverrides {
 }
 
 impl BlockOverrides {
-    /// The header with these fields, for one call.
+    /// Returns the header with the overrides applied, for a single call.
     ///
     /// # Errors
     /// When a field cannot be overridden.
@@ -191,27 +199,32 @@ impl BlockOverrides {
         self.fields(header)
     }
 
-    /// The header with these fields, those apart that only a whole block has.
+    /// Returns the header with the overrides applied, except `beaconRoot` and `withdrawals`, which
+    /// apply only to a whole block.
     ///
     /// # Errors
     /// When a field cannot be overridden.
     pub(crate) fn fields(&self, header: &Header) -> Result<Header, RpcError> {
-        if self
+        let raises_blob_base_fee = self
             .blob_base_fee
             .as_ref()
-            .is_some_and(|fee| fee.0 > U256::from(1))
-        {
+            .is_some_and(|fee| fee.0 > U256::from(1));
+        if raises_blob_base_fee {
             return Err(RpcError::server(
                 "block override \"blobBaseFee\" is not supported: there are no blobs on this chain"
                     .into(),
             ));
         }
+
         let base_fee = self
             .base_fee_per_gas
             .as_ref()
             .map(|fee| fee.0.saturating_to());
         Ok(Header {
-            number: self.number.as_ref().map_or(header.number, |n| n.0),
+            number: self
+                .number
+                .as_ref()
+                .map_or(header.number, |number| number.0),
             timestamp: self.time.as_ref().map_or(header.timestamp, |time| time.0),
             gas_limit: self
                 .gas_limit
@@ -220,7 +233,7 @@ impl BlockOverrides {
             beneficiary: self
                 .fee_recipient
                 .as_ref()
-                .map_or(header.beneficiary, |a| a.0),
+                .map_or(header.beneficiary, |recipient| recipient.0),
             mix_hash: self
                 .prev_randao
                 .as_ref()
@@ -231,7 +244,7 @@ impl BlockOverrides {
     }
 }
 
-/// Reads state overrides at one place of the parameters.
+/// Parses the state overrides in the parameter at `index`.
 pub(crate) fn overrides_at(params: &Params<'_>, index: usize) -> Result<StateOverrides, RpcError> {
     state_overrides(params.optional_object(index)?.unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! Transactions from clients.
+//! Admission of clients' transactions into the txpool (`eth_sendRawTransaction`).
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,19 +24,21 @@ use crate::{
     state::account_in,
 };
 
-/// First bytes of code that only points to other code (EIP-7702): such an account may send.
+/// The prefix of code that only delegates to other code (EIP-7702). An account with such code may
+/// still send transactions.
 const DELEGATION_PREFIX: [u8; 3] = [0xef, 0x01, 0x00];
 
 /// Part of a call's time that is left for reading the receipt.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
+const RESERVED_RECEIPT_TIME: Duration = Duration::from_millis(500);
 
-/// Longest transaction that is admitted in a group, bytes. A longer one may hold a thousand authorisations (EIP-7702), each with
-/// a signature: nobody is to wait behind those.
-const GROUPED_BYTES_MAX: usize = 1_024;
-/// The same as parameters: in hexadecimal, with room for punctuation and blanks.
-const GROUPED_PARAMS_BYTES_MAX: usize = 2 * GROUPED_BYTES_MAX + 64;
+/// The largest transaction that is admitted in a group with others. A larger one may hold a
+/// thousand authorisations (EIP-7702), whose signature checks would delay the whole group.
+const MAX_GROUPED_TX_BYTES: usize = 1_024;
+/// [`MAX_GROUPED_TX_BYTES`] as JSON parameters: hexadecimal, with room for punctuation and spaces.
+const MAX_GROUPED_PARAMS_BYTES: usize = 2 * MAX_GROUPED_TX_BYTES + 64;
 
-/// Longest wait for admission behind more than a [`BURST_TRANSACTIONS`]. Addresses take turns, so only a client that floods waits this long.
+/// The longest wait for admission of a transaction that finds [`BURST_TRANSACTIONS`] others
+/// waiting. Client addresses take turns, so only a client that floods the node waits this long.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The queue of transactions that wait to be admitted.
@@ -51,34 +53,42 @@ pub(crate) fn burst_permits() -> Arc<Semaphore> {
 pub(crate) struct Submission {
     call: RpcCall,
     raw: Bytes,
-    /// What is logged names the request.
+    /// The request's span, so that log lines during admission name the request.
     span: tracing::Span,
-    /// When the transaction has waited too long; `None` within a burst.
+    /// When the transaction has waited too long; `None` if it holds a burst permit.
     deadline: Option<Instant>,
     /// One of [`burst_permits`].
-    _permit: Option<OwnedSemaphorePermit>,
+    _burst_permit: Option<OwnedSemaphorePermit>,
 }
 
-/// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it. The hash, and the
-/// error "already known", are returned only when the transaction is in the journal: clients treat both as success.
+/// Adds a valid transaction to the txpool and gossips it, for `eth_sendRawTransaction`.
+///
+/// Clients treat both the hash and the error "already known" as success, so either is returned only
+/// once the transaction is in the txpool's journal on disk.
 pub(crate) async fn accept(rpc: &RpcCall, raw: Bytes) -> Result<B256, RpcError> {
     accept_all(rpc, vec![raw]).await?.remove(0)
 }
 
-/// Returns the transaction in the parameters of `eth_sendRawTransaction`, if it is small enough for a group.
+/// Returns the transaction in the parameters of `eth_sendRawTransaction`, if it is small enough to
+/// be admitted in a group.
 pub(crate) fn groupable(params: &RawValue) -> Option<Bytes> {
-    // Other text is not worth decoding twice, and not without the budget for parameters.
-    let params = (params.get().len() <= GROUPED_PARAMS_BYTES_MAX).then_some(params)?;
+    // Longer parameters are not worth decoding twice, and must not be decoded without reserving
+    // from the memory budget for parameters.
+    if params.get().len() > MAX_GROUPED_PARAMS_BYTES {
+        return None;
+    }
+
     let params = Params::parse(Some(params)).ok()?;
     params.at_most(1).and(params.decoded_bytes()).ok()?;
     let Data(raw) = params.required(0).ok()?;
-    (raw.len() <= GROUPED_BYTES_MAX).then_some(raw)
+    (raw.len() <= MAX_GROUPED_TX_BYTES).then_some(raw)
 }
 
-/// As [`accept`] for each transaction, in their order and with as few wake-ups and journal writes as possible.
+/// Works like [`accept`] for each transaction in order, with as few thread wake-ups and journal
+/// writes as possible.
 ///
 /// # Errors
-/// When they could not be admitted at all.
+/// When the transactions could not be admitted at all.
 pub(crate) async fn accept_all(
     rpc: &RpcCall,
     raws: Vec<Bytes>,
@@ -86,103 +96,132 @@ pub(crate) async fn accept_all(
     if let Some(forwarder) = &rpc.forwarder {
         return Box::pin(forwarder.send(rpc, raws)).await;
     }
-    let began = std::time::Instant::now();
-    let (mut rooms, mut group) = (Vec::new(), Vec::new());
+
+    let started_at = std::time::Instant::now();
+    let mut room_checks = Vec::new();
+    let mut group = Vec::new();
     let mut deadline: Option<Instant> = None;
     for raw in raws {
-        // Before a thread is woken for it, and before its signature is checked.
+        // Check for room first, so that a full txpool costs no thread wake-up or signature check.
         let room = rpc
             .context
             .txpool
             .check_room(&raw, rpc.caller.client.known());
         if room.is_ok() {
-            let (call, span) = (rpc.clone(), tracing::Span::current());
-            // None after the first miss, or a later nonce could outlast an earlier one.
+            let call = rpc.clone();
+            let span = tracing::Span::current();
+
+            // Once a transaction gets no burst permit, the following ones get none either.
+            // Otherwise a later nonce could be admitted after an earlier one has timed out.
             let permit = Arc::clone(&rpc.burst_permits)
                 .try_acquire_owned()
                 .ok()
                 .filter(|_| deadline.is_none());
             if permit.is_none() {
-                deadline = Some(Instant::from_std(began) + ADMISSION_TIMEOUT);
+                deadline = Some(Instant::from_std(started_at) + ADMISSION_TIMEOUT);
             }
+
             group.push(Submission {
                 call,
                 raw,
                 span,
                 deadline,
-                _permit: permit,
+                _burst_permit: permit,
             });
         }
-        rooms.push(room);
+        room_checks.push(room);
     }
-    let admitted = if group.iter().all(|one| one.raw.len() <= GROUPED_BYTES_MAX) {
-        let admitted = rpc.admissions.run(rpc.caller.client, group).await;
-        admitted.map_err(RpcError::internal)?
+
+    let are_all_groupable = group
+        .iter()
+        .all(|submission| submission.raw.len() <= MAX_GROUPED_TX_BYTES);
+    let admitted = if are_all_groupable {
+        rpc.admissions
+            .run(rpc.caller.client, group)
+            .await
+            .map_err(RpcError::internal)?
     } else {
         rpc.read(|_| Ok(admit(group))).await?
     };
+
+    // Merge the results of admission with the refusals for lack of room, in the original order.
     let mut admitted = admitted.into_iter();
     let answer = |room: Result<(), TxPoolError>| {
-        room.map_err(|error| declined(&error))?;
+        room.map_err(|error| txpool_error(&error))?;
         let hash = admitted.next().expect("each submission has an answer")?;
-        rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
+        rpc.context
+            .metrics
+            .spans()
+            .add(hash.0, Stage::Rpc, started_at);
         Ok(hash)
     };
-    Ok(rooms.into_iter().map(answer).collect())
+    Ok(room_checks.into_iter().map(answer).collect())
 }
 
-/// Returns the answer to each transaction of a group. One write to the journal holds them all.
+/// Adds a group of transactions to the txpool, and returns the answer to each. The whole group
+/// shares one write to the journal.
 pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
-    let pool = |submission: &Submission| {
+    let check_and_add = |submission: &Submission| {
         let Submission {
             call, raw, span, ..
         } = submission;
-        // The pool may have filled during the wait.
-        let room = match submission
+
+        // Check for room again, because the txpool may have filled during the wait. A transaction
+        // that waited too long is treated as if the txpool were full.
+        let has_timed_out = submission
             .deadline
-            .is_some_and(|deadline| deadline <= Instant::now())
-        {
-            true => call.context.txpool.check_priority(raw),
-            false => call
-                .context
+            .is_some_and(|deadline| deadline <= Instant::now());
+        let room = if has_timed_out {
+            call.context.txpool.check_priority(raw)
+        } else {
+            call.context
                 .txpool
-                .check_room(raw, call.caller.client.known()),
+                .check_room(raw, call.caller.client.known())
         };
-        room.map_err(|error| declined(&error))?;
+        room.map_err(|error| txpool_error(&error))?;
+
         call.call_deadline.check()?;
         span.in_scope(|| add_to_pool(call, raw))
     };
-    let pooled: Vec<_> = group.iter().map(pool).collect();
+    let pooled: Vec<_> = group.iter().map(check_and_add).collect();
+
+    // Flush the journal at most once, for the first transaction that is in the txpool.
     let mut flushed = None;
     let answer =
         |(Submission { call, span, .. }, pooled): (Submission, Result<Option<B256>, _>)| {
             let hash = pooled?;
             if let Err(failure) = flushed.get_or_insert_with(|| call.context.txpool.flush()) {
-                return Err(span.in_scope(|| not_kept(failure)));
+                return Err(span.in_scope(|| journal_error(failure)));
             }
-            hash.ok_or_else(|| declined(&TxPoolError::AlreadyKnown))
+            hash.ok_or_else(|| txpool_error(&TxPoolError::AlreadyKnown))
         };
     group.into_iter().zip(pooled).map(answer).collect()
 }
 
-/// Adds a transaction to the pool and returns its hash; `None` when the pool has it already. The sender is recovered here,
-/// once; the pool has the other rules.
+/// Adds a transaction to the txpool and returns its hash, or `None` if the txpool has it already.
+/// The sender is recovered once, here, and must not be a contract. The txpool checks the rest.
 fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     let txpool = &rpc.context.txpool;
     let hash = keccak256(raw);
-    // Sent again, or it came from a peer first.
+    // The client may have sent the transaction before, or a peer may have gossiped it first.
     if txpool.check_new(&hash).is_err() {
         return Ok(None);
     }
-    txpool.check_size(raw).map_err(refused)?;
-    let tx = txpool.decode(&hash, raw).map_err(refused)?;
+
+    txpool.check_size(raw).map_err(invalid_transaction_error)?;
+    let tx = txpool
+        .decode(&hash, raw)
+        .map_err(invalid_transaction_error)?;
+
     let state = rpc.state(BlockParam::Latest)?;
     let account = account_in(&*state, &tx.sender())?;
     if let Some(account) = &account
         && account.has_code()
     {
-        let code = state.code(&account.code_hash);
-        let code = code.map_err(RpcError::internal)?.unwrap_or_default();
+        let code = state
+            .code(&account.code_hash)
+            .map_err(RpcError::internal)?
+            .unwrap_or_default();
         if !code.starts_with(&DELEGATION_PREFIX) {
             return Err(RpcError::server(format!(
                 "sender not an eoa: address {}, codehash: {}",
@@ -191,6 +230,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
             )));
         }
     }
+
     let sender = sender_state(rpc, &*state, tx.sender(), account)?;
     let origin = rpc
         .caller
@@ -198,9 +238,12 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         .known()
         .map_or(TxOrigin::Local, TxOrigin::Client);
     let rule_gas = account_rules::check(rpc, &tx, sender)?;
+
     match txpool.add(Arc::clone(&tx), origin, sender) {
         Ok(added) => {
-            // The transaction is accepted; if this fails, the next block does the same.
+            // A block may have closed the sender's nonce gap since the state was read, so read it
+            // again. Ignore errors: the transaction is accepted, and the next block updates the
+            // sender too.
             if !added.executable
                 && let Ok(state) = rpc.state(BlockParam::Latest)
                 && let Ok(account) = account_in(&*state, &tx.sender())
@@ -208,17 +251,19 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
             {
                 txpool.advance(&tx.sender(), sender);
             }
+
             rpc.context.metrics.spans().pooled(hash.0);
             rpc.context.node.announce(tx);
             Ok(Some(hash))
         }
         Err(TxPoolError::AlreadyKnown) => Ok(None),
-        Err(TxPoolError::Invalid(error)) => Err(refused(error)),
-        // Honest senders meet these two under load, and the gateway slows them down already.
-        Err(error @ (TxPoolError::Full | TxPoolError::SenderLimit(_))) => Err(declined(&error)),
+        Err(TxPoolError::Invalid(error)) => Err(invalid_transaction_error(error)),
+        // Charge no unpaid gas for these two errors: honest senders get them under load, and the
+        // gateway already slows those senders down.
+        Err(error @ (TxPoolError::Full | TxPoolError::SenderLimit(_))) => Err(txpool_error(&error)),
         Err(error) => {
             account_rules::note_unpaid(rpc, tx.sender(), rule_gas);
-            Err(declined(&error))
+            Err(txpool_error(&error))
         }
     }
 }
@@ -236,24 +281,29 @@ fn sender_state(
     })
 }
 
-/// `eth_sendRawTransactionSync` (EIP-7966): as [`accept`], and waits for the receipt, at most as long as a call may take.
+/// Answers `eth_sendRawTransactionSync` (EIP-7966). Accepts the transaction like [`accept`], and
+/// then waits for its receipt, at most as long as a call may take.
 pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let Data(raw) = params.required(0)?;
-    let wanted: Option<Count> = params.optional(1)?;
-    let wanted = wanted
+    let requested_ms: Option<Count> = params.optional(1)?;
+
+    let max_timeout = rpc
+        .limits()
+        .call_timeout
+        .saturating_sub(RESERVED_RECEIPT_TIME);
+    let timeout = requested_ms
         .map(|Count(ms)| Duration::from_millis(ms))
-        .filter(|t| !t.is_zero());
-    let most = rpc.limits().call_timeout.saturating_sub(ANSWER_TIME);
-    let time = wanted.map_or(most, |wanted| wanted.min(most));
-    let deadline = Instant::now() + time;
+        .filter(|requested| !requested.is_zero())
+        .map_or(max_timeout, |requested| requested.min(max_timeout));
+    let deadline = Instant::now() + timeout;
+
     let mut heads = rpc.chain().subscribe();
     let hash = accept(rpc, raw).await?;
     loop {
         if !rpc.possible_positions(&hash)?.is_empty() {
             let receipt = move |rpc: &RpcCall| {
-                let found = rpc.final_transaction(&hash)?;
-                found
+                rpc.final_transaction(&hash)?
                     .map(|(block, index)| receipt_of(rpc, &block, index))
                     .transpose()
             };
@@ -261,20 +311,22 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
                 return Ok(answer);
             }
         }
-        if !matches!(timeout_at(deadline, heads.changed()).await, Ok(Ok(()))) {
-            return Err(RpcError::not_mined(hash, time));
+
+        let has_new_head = matches!(timeout_at(deadline, heads.changed()).await, Ok(Ok(())));
+        if !has_new_head {
+            return Err(RpcError::not_mined(hash, timeout));
         }
     }
 }
 
 /// Returns the error for a transaction that the pool refused.
-fn declined(error: &TxPoolError) -> RpcError {
+fn txpool_error(error: &TxPoolError) -> RpcError {
     RpcError::server(error.to_string()).because(error.code())
 }
 
 /// Returns the error for a transaction that is in the pool and gossiped, but not in the journal:
 /// its hash is not returned.
-fn not_kept(failure: &JournalFailure) -> RpcError {
+fn journal_error(failure: &JournalFailure) -> RpcError {
     RpcError::server(format!(
         "transaction not accepted: this node's journal of accepted transactions cannot be written: \
          {failure}; it was passed on and may still be mined: ask for it by its hash, or send the same \
@@ -283,9 +335,10 @@ fn not_kept(failure: &JournalFailure) -> RpcError {
     .because(JOURNAL)
 }
 
-/// Returns the message of geth's transaction pool where it differs from that of its block
-/// processing, which [`TransactionError`] has: clients match on the former.
-pub(super) fn refused(error: TransactionError) -> RpcError {
+/// Returns the error for an invalid transaction, worded as in geth's transaction pool, because
+/// clients match on that text. [`TransactionError`] itself has the wording of geth's block
+/// processing, which differs in some cases.
+pub(super) fn invalid_transaction_error(error: TransactionError) -> RpcError {
     let code = error.code();
     let text = match error {
         TransactionError::WrongChain { .. } => format!("invalid sender: {error}"),

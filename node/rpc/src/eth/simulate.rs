@@ -19,7 +19,7 @@ use crate::{
     call::RpcCall,
     error::{ErrorKind, RpcError},
     eth::{
-        calls::refused,
+        calls::call_error,
         request::{AccountOverrides, BlockOverrides, Description, state_overrides},
     },
     params::{BlockParam, Params},
@@ -32,8 +32,8 @@ const MAX_BLOCKS: u64 = 256;
 const MAX_CALLS_PER_BLOCK: usize = 5_000;
 /// Most calls in a request (geth's bound).
 const MAX_CALLS: usize = 10_000;
-/// Seconds between two blocks that name no time, as in geth.
-const BLOCK_INTERVAL: u64 = 12;
+/// The time from a simulated block's parent to the block if the client sets none, as in geth.
+const BLOCK_INTERVAL_SECS: u64 = 12;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -55,51 +55,55 @@ struct Options {
 /// A parsed request.
 pub(crate) struct Request {
     blocks: Vec<BlockDescription>,
-    trace_transfers: bool,
-    validation: bool,
-    full: bool,
-    block: BlockParam,
+    traces_transfers: bool,
+    validates_calls: bool,
+    has_full_transactions: bool,
+    base_block: BlockParam,
 }
 
 impl Request {
-    /// Reads the parameters.
+    /// Parses the parameters, and checks the numbers of blocks and calls.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
         let options: Options = params.object(0)?;
         let blocks = options.block_state_calls.unwrap_or_default();
-        let limit = |text: String| Err(RpcError::new(ErrorKind::ClientLimit, text));
+
+        let limit_error = |text: String| Err(RpcError::new(ErrorKind::ClientLimit, text));
         if blocks.is_empty() {
             return Err(RpcError::invalid_params("empty input".into()));
         }
         if blocks.len() as u64 > MAX_BLOCKS {
-            return limit("too many blocks".into());
+            return limit_error("too many blocks".into());
         }
-        let mut all = 0;
+
+        let mut total_calls = 0;
         for block in &blocks {
             let calls = block.calls.as_ref().map_or(0, Vec::len);
-            all += calls;
+            total_calls += calls;
             if calls > MAX_CALLS_PER_BLOCK {
-                return limit(format!(
+                return limit_error(format!(
                     "too many calls in block: {calls} > {MAX_CALLS_PER_BLOCK}"
                 ));
             }
-            if all > MAX_CALLS {
-                return limit(format!("too many calls: {all} > {MAX_CALLS}"));
+            if total_calls > MAX_CALLS {
+                return limit_error(format!("too many calls: {total_calls} > {MAX_CALLS}"));
             }
         }
+
         Ok(Self {
             blocks,
-            trace_transfers: options.trace_transfers.unwrap_or_default(),
-            validation: options.validation.unwrap_or_default(),
-            full: options.return_full_transactions.unwrap_or_default(),
-            block: params.optional(1)?.unwrap_or_default(),
+            traces_transfers: options.trace_transfers.unwrap_or_default(),
+            validates_calls: options.validation.unwrap_or_default(),
+            has_full_transactions: options.return_full_transactions.unwrap_or_default(),
+            base_block: params.optional(1)?.unwrap_or_default(),
         })
     }
 
-    /// `eth_simulateV1`.
+    /// Answers `eth_simulateV1`.
     pub(crate) fn answer(self, rpc: &RpcCall) -> Answer {
-        let view = rpc.view(self.block)?;
-        let blocks = plan(self.blocks, &view.header, rpc.chain().spec().chain_id())?;
+        let view = rpc.view(self.base_block)?;
+        let blocks = plan_blocks(self.blocks, &view.header, rpc.chain().spec().chain_id())?;
+
         let memory = rpc.memory();
         let limits = TraceLimits {
             time: rpc,
@@ -110,53 +114,62 @@ impl Request {
             parent: &view.header,
             parent_hash: view.header.hash_slow(),
             state: view.state.as_ref(),
-            validates: self.validation,
-            logs_transfers: self.trace_transfers,
+            validates: self.validates_calls,
+            logs_transfers: self.traces_transfers,
             gas_cap: rpc.limits().call_gas_cap,
         };
         let results = simulate(&simulation, blocks, limits).map_err(|error| match error {
             SimulationError::TooLarge => memory.refusal(),
-            error => failed(rpc, &view, error),
+            error => simulation_error(rpc, &view, error),
         })?;
+
         let mut answer = rpc.answer();
         answer.push(b"[")?;
         for (index, result) in results.into_iter().enumerate() {
             if index > 0 {
                 answer.push(b",")?;
             }
-            answer.push_json(&BlockResult::new(result, self.full))?;
+            answer.push_json(&BlockResult::new(result, self.has_full_transactions))?;
         }
         answer.push(b"]")?;
         Ok(answer)
     }
 }
 
-/// The blocks with their numbers and times, and empty ones in the gaps.
-fn plan(
+/// Returns the blocks to simulate, each with its number and timestamp. Empty blocks fill any gaps
+/// between the requested numbers.
+fn plan_blocks(
     described: Vec<BlockDescription>,
     base: &Header,
     chain_id: u64,
 ) -> Result<Vec<SimulatedBlock>, RpcError> {
     let mut blocks: Vec<SimulatedBlock> = Vec::with_capacity(described.len());
-    let (mut number, mut time) = (base.number, base.timestamp);
-    // What a block inherits from the one below, if it does not override it.
+    // The number and timestamp of the last block so far.
+    let mut number = base.number;
+    let mut time = base.timestamp;
+    // The fields that a block inherits from its parent unless it overrides them.
     let mut template = Header {
         beneficiary: base.beneficiary,
         gas_limit: base.gas_limit,
         ..empty_header()
     };
+
     for block in described {
-        let header = block.block_overrides.unwrap_or_default();
-        let wanted = header.number.as_ref().map_or(number + 1, |n| n.0);
-        if wanted <= number {
-            let text = format!("block numbers must be in order: {wanted} <= {number}");
+        let overrides = block.block_overrides.unwrap_or_default();
+        let next_number = overrides
+            .number
+            .as_ref()
+            .map_or(number + 1, |requested| requested.0);
+        if next_number <= number {
+            let text = format!("block numbers must be in order: {next_number} <= {number}");
             return Err(RpcError::new(ErrorKind::BlockNumber, text));
         }
-        if wanted - base.number > MAX_BLOCKS {
+        if next_number - base.number > MAX_BLOCKS {
             return Err(RpcError::new(ErrorKind::ClientLimit, "too many blocks"));
         }
-        for gap in number + 1..wanted {
-            time = time.saturating_add(BLOCK_INTERVAL);
+
+        for gap in number + 1..next_number {
+            time = time.saturating_add(BLOCK_INTERVAL_SECS);
             blocks.push(SimulatedBlock {
                 header: Header {
                     number: gap,
@@ -166,28 +179,31 @@ fn plan(
                 ..SimulatedBlock::default()
             });
         }
-        let after = time;
-        time = match &header.time {
-            None => time.saturating_add(BLOCK_INTERVAL),
-            Some(wanted) => wanted.0,
+
+        let parent_time = time;
+        time = match &overrides.time {
+            None => time.saturating_add(BLOCK_INTERVAL_SECS),
+            Some(requested) => requested.0,
         };
-        if time <= after {
-            let text = format!("block timestamps must be in order: {time} <= {after}");
+        if time <= parent_time {
+            let text = format!("block timestamps must be in order: {time} <= {parent_time}");
             return Err(RpcError::new(ErrorKind::BlockTimestamp, text));
         }
-        number = wanted;
-        let mut fields = Header {
+        number = next_number;
+
+        let mut header = Header {
             number,
             timestamp: time,
-            ..header.fields(&template)?
+            ..overrides.fields(&template)?
         };
-        template.beneficiary = fields.beneficiary;
-        template.gas_limit = fields.gas_limit;
-        let beacon_root = header.beacon_root.as_ref().map(|root| root.0);
-        fields.parent_beacon_block_root = Some(beacon_root.unwrap_or_default());
+        template.beneficiary = header.beneficiary;
+        template.gas_limit = header.gas_limit;
+        let beacon_root = overrides.beacon_root.as_ref().map(|root| root.0);
+        header.parent_beacon_block_root = Some(beacon_root.unwrap_or_default());
+
         let calls = block.calls.unwrap_or_default().into_iter();
         blocks.push(SimulatedBlock {
-            header: fields,
+            header,
             overrides: state_overrides(block.state_overrides.unwrap_or_default())?,
             calls: calls
                 .map(|call| call.into_request(chain_id))
@@ -197,7 +213,7 @@ fn plan(
     Ok(blocks)
 }
 
-/// The fields that every simulated header has.
+/// Returns a header with the fields that all simulated blocks share.
 fn empty_header() -> Header {
     Header {
         ommers_hash: EMPTY_OMMER_ROOT_HASH,
@@ -210,10 +226,11 @@ fn empty_header() -> Header {
     }
 }
 
-fn failed(rpc: &Rpc, view: &View, error: SimulationError) -> RpcError {
+/// Returns the JSON-RPC error for a simulation that failed.
+fn simulation_error(rpc: &Rpc, view: &View, error: SimulationError) -> RpcError {
     let text = error.to_string();
     match error {
-        SimulationError::Call(error) => refused(rpc, view, error),
+        SimulationError::Call(error) => call_error(rpc, view, error),
         SimulationError::BlockGas { .. } => RpcError::new(ErrorKind::BlockGasLimit, text),
         SimulationError::TooLarge => RpcError::response_too_large(),
         SimulationError::Transaction { why, .. } => {
@@ -255,7 +272,7 @@ struct CallResult {
 }
 
 impl BlockResult {
-    fn new(result: Simulated, full: bool) -> Self {
+    fn new(result: Simulated, has_full_transactions: bool) -> Self {
         let Simulated {
             header,
             hash,
@@ -263,7 +280,8 @@ impl BlockResult {
             transactions,
             calls,
         } = result;
-        let place = |index: usize, transaction: B256| TransactionInfo {
+
+        let transaction_info = |index: usize, transaction: B256| TransactionInfo {
             hash: Some(transaction),
             index: Some(index as u64),
             block_hash: Some(hash),
@@ -272,30 +290,35 @@ impl BlockResult {
             block_timestamp: Some(header.timestamp),
         };
         let hashes: Vec<B256> = transactions.iter().map(|(_, tx)| *tx.tx_hash()).collect();
-        let results = calls.into_iter().zip(&hashes).enumerate();
-        let calls = results
-            .map(|(index, (call, transaction))| CallResult::new(call, &place(index, *transaction)));
-        let calls = calls.collect();
-        let transactions = match full {
-            false => BlockTransactions::Hashes(hashes),
-            true => {
-                let whole = transactions
-                    .into_iter()
-                    .enumerate()
-                    .map(|(index, (sender, tx))| {
-                        let price = tx.effective_gas_price(header.base_fee_per_gas);
-                        Transaction {
-                            inner: Recovered::new_unchecked(tx, sender),
-                            block_hash: Some(hash),
-                            block_number: Some(header.number),
-                            transaction_index: Some(index as u64),
-                            effective_gas_price: Some(price),
-                            block_timestamp: Some(header.timestamp),
-                        }
-                    });
-                BlockTransactions::Full(whole.collect())
-            }
+        let calls = calls
+            .into_iter()
+            .zip(&hashes)
+            .enumerate()
+            .map(|(index, (call, tx_hash))| {
+                CallResult::new(call, &transaction_info(index, *tx_hash))
+            })
+            .collect();
+
+        let transactions = if has_full_transactions {
+            let converted = transactions
+                .into_iter()
+                .enumerate()
+                .map(|(index, (sender, tx))| {
+                    let price = tx.effective_gas_price(header.base_fee_per_gas);
+                    Transaction {
+                        inner: Recovered::new_unchecked(tx, sender),
+                        block_hash: Some(hash),
+                        block_number: Some(header.number),
+                        transaction_index: Some(index as u64),
+                        effective_gas_price: Some(price),
+                        block_timestamp: Some(header.timestamp),
+                    }
+                });
+            BlockTransactions::Full(converted.collect())
+        } else {
+            BlockTransactions::Hashes(hashes)
         };
+
         let header = RpcHeader {
             hash,
             inner: header,
@@ -313,10 +336,11 @@ impl BlockResult {
 }
 
 impl CallResult {
-    fn new(call: SimulatedCall, place: &TransactionInfo) -> Self {
-        let capped = match call.is_capped {
-            true => " (gas limit was capped by the RPC server's global gas cap)",
-            false => "",
+    fn new(call: SimulatedCall, transaction_info: &TransactionInfo) -> Self {
+        let gas_cap_note = if call.is_capped {
+            " (gas limit was capped by the RPC server's global gas cap)"
+        } else {
+            ""
         };
         let (return_data, gas_used, error) = match call.outcome {
             CallOutcome::Success {
@@ -326,20 +350,22 @@ impl CallResult {
                 (Bytes::new(), gas_used, Some(RpcError::reverted(output)))
             }
             CallOutcome::Halt { reason, gas_used } => {
-                let error = RpcError::new(ErrorKind::Failed, format!("{reason}{capped}"));
+                let error = RpcError::new(ErrorKind::Failed, format!("{reason}{gas_cap_note}"));
                 (Bytes::new(), gas_used, Some(error))
             }
         };
+
         let logs = call.logs.into_iter().map(|(index, log)| Log {
             inner: log,
-            block_hash: place.block_hash,
-            block_number: place.block_number,
-            block_timestamp: place.block_timestamp,
-            transaction_hash: place.hash,
-            transaction_index: place.index,
+            block_hash: transaction_info.block_hash,
+            block_number: transaction_info.block_number,
+            block_timestamp: transaction_info.block_timestamp,
+            transaction_hash: transaction_info.hash,
+            transaction_index: transaction_info.index,
             log_index: Some(index),
             removed: false,
         });
+
         Self {
             return_data,
             logs: logs.collect(),

@@ -1,10 +1,12 @@
-//! The requests of a follower, and their answers. Both ends may run different releases, so variants are only appended.
+//! The requests of a follower, and their answers. The two ends may run different releases, so
+//! variants are only ever appended.
 //!
 //! ```text
 //! axolotl_sync [Base64 of the request's borsh form, the follower's name]  ─▶  Base64 of the answer's borsh form
 //! ```
 //!
-//! A gateway sends the requests with one name to one node, since each node serves the state of its own checkpoint.
+//! A gateway sends all requests with the same follower name to the same node, because each node
+//! serves the state of its own checkpoint.
 
 use axolotl_chain::{ServedBlock, SnapshotRequest};
 use axolotl_common::{Epoch, Hash, Height, SignedRecord};
@@ -13,11 +15,11 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 /// The JSON-RPC method.
 pub const METHOD: &str = "axolotl_sync";
-/// Most blocks of an [`Announcement`]. A follower that lacks more gets none, and syncs.
+/// The most blocks in an [`Announcement`]. A follower that lacks more gets none, and syncs instead.
 pub const MAX_NEW_BLOCKS: u64 = 64;
-/// Most records of an [`Announcement`].
+/// The most epoch records in an [`Announcement`].
 pub const MAX_TIMELINE_RECORDS: usize = 4;
-/// Most blocks, or lists of receipts, in another answer.
+/// The most blocks, or lists of receipts, in an answer other than an [`Announcement`].
 pub const MAX_BLOCKS: u32 = 512;
 
 /// What a follower asks.
@@ -27,16 +29,18 @@ pub enum SyncRequest {
     Head {
         /// Height of the follower's head.
         height: Height,
-        /// The epoch of its next block.
+        /// The epoch of the follower's next block.
         epoch: Epoch,
-        /// Whether the answer waits some seconds for a newer head, and brings its blocks.
+        /// Whether the upstream should wait a few seconds for a newer head, and send the new
+        /// blocks.
         wants_blocks: bool,
     },
-    /// So many blocks from a height on. The answer is a list of [`ServedBlock`].
+    /// A number of blocks from a height on. The answer is a list of [`ServedBlock`].
     Blocks(Height, u32),
-    /// The same for backfill, which accepts certificates that the upstream has not verified.
+    /// Like `Blocks`, but for backfill, which accepts certificates that the upstream has not
+    /// verified.
     OldBlocks(Height, u32),
-    /// The receipts of so many blocks from a height on. The answer is a list of bytes.
+    /// The receipts of a number of blocks from a height on. The answer is a list of byte strings.
     Receipts(Height, u32),
     /// The answer is an optional [`SnapshotAnswer`](axolotl_chain::SnapshotAnswer).
     State(SnapshotRequest),
@@ -46,19 +50,19 @@ pub enum SyncRequest {
     GenesisSummary,
 }
 
-/// Where an upstream's chain stands. Nothing in it is proven but the records and blocks.
+/// The position of an upstream's chain. Only the records and blocks in it can be verified.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Announcement {
-    /// Hash of its genesis document.
+    /// The hash of the upstream's genesis document.
     pub genesis: Hash,
-    /// Height of its head.
+    /// The height of the upstream's head.
     pub height: Height,
-    /// The epoch of its next block.
+    /// The epoch of the upstream's next block.
     pub epoch: Epoch,
-    /// Lowest height from which on it holds every block.
+    /// The lowest height from which on the upstream holds every block.
     pub oldest: Height,
-    /// The restart and forced records of its timeline that follow the follower's epoch, and whose base is not above the
-    /// follower's head.
+    /// The restart and forced records of the upstream's timeline that follow the follower's epoch,
+    /// and whose base is not above the follower's head.
     pub timeline: Vec<SignedRecord>,
     /// The blocks after the follower's head, if it asked for them.
     pub blocks: Vec<ServedBlock>,
@@ -69,21 +73,21 @@ pub struct Announcement {
 pub struct GenesisPart {
     /// Length of the whole document.
     pub length: u64,
-    /// Its bytes from the offset on, as far as they fit.
+    /// The document's bytes from the requested offset on, as far as they fit an answer.
     pub bytes: Vec<u8>,
 }
 
-/// Returns a request or an answer as it stands in JSON.
+/// Encodes a request or an answer for JSON: as Base64 of its borsh form.
 pub fn encode(message: &impl BorshSerialize) -> String {
     STANDARD.encode(borsh::to_vec(message).expect("writing to a Vec does not fail"))
 }
 
-/// Returns the borsh form of what [`encode`] gave.
+/// Returns the borsh form of a message, given the output of [`encode`].
 pub fn bytes_of(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// Reads what [`encode`] gave.
+/// Decodes the output of [`encode`].
 pub fn decode<T: BorshDeserialize>(text: &str) -> Option<T> {
     borsh::from_slice(&bytes_of(text)?).ok()
 }

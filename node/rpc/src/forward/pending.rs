@@ -1,6 +1,7 @@
 //! New transactions of the upstream's pool, for filters and subscriptions.
 //!
-//! While a client waits for them, one task polls a filter at the upstream. Those that arrive during a failover are not reported.
+//! While any client is subscribed, one task polls a filter at the upstream. Transactions that
+//! arrive during a failover are not reported.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,28 +14,30 @@ use axolotl_txpool::TxPool;
 use serde_json::json;
 use tokio::{sync::broadcast, task::spawn_blocking, time::sleep};
 
-use super::{MAX_FORWARDED_BYTES, SMALL_BYTES, Upstream, ask};
+use super::{MAX_FORWARDED_BYTES, MAX_SMALL_ANSWER_BYTES, Upstream, call_upstream};
 use crate::RpcError;
 
-/// A poll brings up to 1,000 transactions.
+/// The pause between two polls, each of which returns up to 1,000 transactions.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a filter has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Transactions that wait for a client: some polls.
-const MAX_WAITING: usize = 4_096;
+/// The most transactions that are buffered for a client: the results of a few polls.
+const MAX_BUFFERED_TRANSACTIONS: usize = 4_096;
 
-/// Returns the transaction that an upstream shows, with its true hash and sender.
-pub(super) fn decoded(txpool: &TxPool, shown: &Transaction) -> Option<Tx> {
-    let raw = encoded(shown);
+/// Decodes a transaction from an upstream's JSON. The hash and the sender are computed from the
+/// signed bytes, not taken from the upstream.
+pub(super) fn decoded(txpool: &TxPool, reported: &Transaction) -> Option<Tx> {
+    let raw = encoded(reported);
     txpool.check_size(&raw).ok()?;
     txpool.decode(&keccak256(&raw), &raw).ok()
 }
 
+/// Broadcasts the transactions that enter the upstream's txpool.
 pub(super) struct PendingFeed {
     upstream: Arc<dyn Upstream>,
-    /// Only decodes.
+    /// Used only to decode transactions.
     txpool: TxPool,
-    new: OnDemand<Tx>,
+    new_transactions: OnDemand<Tx>,
 }
 
 impl PendingFeed {
@@ -42,52 +45,52 @@ impl PendingFeed {
         Arc::new(Self {
             upstream,
             txpool,
-            new: OnDemand::new(MAX_WAITING),
+            new_transactions: OnDemand::new(MAX_BUFFERED_TRANSACTIONS),
         })
     }
 
     pub(super) async fn subscribe(self: &Arc<Self>) -> broadcast::Receiver<Tx> {
         let start = || drop(tokio::spawn(Arc::clone(self).run()));
-        self.new.subscribe(start).await
+        self.new_transactions.subscribe(start).await
     }
 
+    /// Polls the upstream while there are subscribers, with a new filter after each failure.
     async fn run(self: Arc<Self>) {
         while let Err(error) = self.poll().await {
             tracing::debug!(%error, "the upstream's filter for pending transactions failed");
-            self.new.set_ready(false);
+            self.new_transactions.set_ready(false);
             sleep(RETRY_INTERVAL).await;
-            if !self.new.is_wanted() {
+            if !self.new_transactions.is_wanted() {
                 return;
             }
         }
     }
 
-    /// Polls one filter, until nobody wants it.
+    /// Installs a filter at the upstream, and polls it until no subscriber is left.
     async fn poll(self: &Arc<Self>) -> Result<(), RpcError> {
         let upstream = &*self.upstream;
-        let filter: String = ask(
+        let filter: String = call_upstream(
             upstream,
             "eth_newPendingTransactionFilter",
             json!([true]),
-            SMALL_BYTES,
+            MAX_SMALL_ANSWER_BYTES,
         )
         .await?;
-        self.new.set_ready(true);
-        while self.new.is_wanted() {
-            let shown: Vec<Transaction> = ask(
+        self.new_transactions.set_ready(true);
+
+        while self.new_transactions.is_wanted() {
+            let reported: Vec<Transaction> = call_upstream(
                 upstream,
                 "eth_getFilterChanges",
                 json!([filter]),
                 MAX_FORWARDED_BYTES / 2,
             )
             .await?;
+
             let feed = Arc::clone(self);
             let broadcast = move || {
-                for tx in shown
-                    .iter()
-                    .filter_map(|shown| decoded(&feed.txpool, shown))
-                {
-                    feed.new.send(tx);
+                for tx in reported.iter().filter_map(|tx| decoded(&feed.txpool, tx)) {
+                    feed.new_transactions.send(tx);
                 }
             };
             spawn_blocking(broadcast)
@@ -95,19 +98,20 @@ impl PendingFeed {
                 .map_err(RpcError::internal)?;
             sleep(POLL_INTERVAL).await;
         }
-        // If this fails, the filter expires at the upstream.
-        let _ = ask::<bool>(
+
+        // A failure to uninstall the filter is harmless: the filter expires at the upstream.
+        let _ = call_upstream::<bool>(
             upstream,
             "eth_uninstallFilter",
             json!([filter]),
-            SMALL_BYTES,
+            MAX_SMALL_ANSWER_BYTES,
         )
         .await;
         Ok(())
     }
 }
 
-/// Returns the bytes that were signed and sent, from the fields that an upstream shows.
-pub(crate) fn encoded(shown: &Transaction) -> Bytes {
-    shown.inner.encoded_2718().into()
+/// Rebuilds the raw signed transaction from the fields in an upstream's JSON.
+pub(crate) fn encoded(reported: &Transaction) -> Bytes {
+    reported.inner.encoded_2718().into()
 }

@@ -1,4 +1,5 @@
-//! The reads of clients, as the node reports them to the registry: it adds and removes observers by them.
+//! The rate and latency of client reads. The node reports them to the registry, which uses them to
+//! add and remove observers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,58 +8,72 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::followers::protocol;
 
-/// Most times that are kept between two reports: of more calls the newest count, which are enough for a 99th percentile.
-const MAX_TIMES: usize = 1_024;
-/// Beginning of the methods that hand in transactions: these go to validators.
-const SENDS: &str = "eth_send";
-/// The method by which gateways ask a node for its own state.
-const STATUS: &str = "axolotl_status";
+/// The most durations that are kept between two reports. Beyond this number only the newest are
+/// kept, which are enough for a 99th percentile.
+const MAX_SAMPLES: usize = 1_024;
+/// The prefix of the methods that submit transactions. They are not reads, and go to validators.
+const SEND_METHOD_PREFIX: &str = "eth_send";
+/// The method by which gateways probe a node.
+const STATUS_METHOD: &str = "axolotl_status";
 
 #[derive(Debug, Default)]
-struct Window {
-    calls: u64,
-    times: Vec<Duration>,
+struct ReportWindow {
+    call_count: u64,
+    /// A ring buffer with the durations of the newest calls.
+    durations: Vec<Duration>,
 }
 
-/// Reads since the last report; clones share them.
+/// The reads since the last report. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ReadTimes(Arc<Mutex<Window>>);
+pub struct ReadTimes(Arc<Mutex<ReportWindow>>);
 
 impl ReadTimes {
-    fn window(&self) -> MutexGuard<'_, Window> {
+    fn window(&self) -> MutexGuard<'_, ReportWindow> {
         self.0.lock()
     }
 
-    /// Adds a call, if it is a read.
+    /// Records a call, if it is a read.
     pub(super) fn add(&self, method: &str, took: Duration) {
-        // A follower's call waits for the next block, which would pass for a slow read.
-        if method.starts_with(SENDS) || [STATUS, protocol::METHOD].contains(&method) {
+        // A follower's sync call is left out because it waits for the next block, and so would look
+        // like a slow read.
+        if method.starts_with(SEND_METHOD_PREFIX)
+            || [STATUS_METHOD, protocol::METHOD].contains(&method)
+        {
             return;
         }
+
         let mut window = self.window();
-        let place = window.calls as usize % MAX_TIMES;
-        match window.times.get_mut(place) {
+        let slot = window.call_count as usize % MAX_SAMPLES;
+        match window.durations.get_mut(slot) {
             Some(oldest) => *oldest = took,
-            None => window.times.push(took),
+            None => window.durations.push(took),
         }
-        window.calls += 1;
+        window.call_count += 1;
     }
 
-    /// Returns the reads since the last call, which was this long ago; `None` when there were none.
-    pub fn take(&self, since: Duration) -> Option<ReadLoad> {
-        let Window { calls, mut times } = std::mem::take(&mut *self.window());
-        times.sort_unstable();
-        let last = times.len().checked_sub(1)?;
-        let at = |percent: usize| {
-            let took = times[(last * percent).div_ceil(100)];
+    /// Returns the load since the last report, which was `elapsed` ago, and starts a new window.
+    /// Returns `None` if there were no reads.
+    pub fn take(&self, elapsed: Duration) -> Option<ReadLoad> {
+        let ReportWindow {
+            call_count,
+            mut durations,
+        } = std::mem::take(&mut *self.window());
+
+        durations.sort_unstable();
+        let last_index = durations.len().checked_sub(1)?;
+        let percentile_ms = |percent: usize| {
+            let took = durations[(last_index * percent).div_ceil(100)];
             u32::try_from(took.as_millis()).unwrap_or(u32::MAX)
         };
-        let ms = since.as_millis().max(1);
-        let per_second = (u128::from(calls) * 1_000 + ms / 2) / ms;
+
+        // Adding half of the divisor rounds the rate to the nearest integer.
+        let elapsed_ms = elapsed.as_millis().max(1);
+        let per_second = (u128::from(call_count) * 1_000 + elapsed_ms / 2) / elapsed_ms;
+
         Some(ReadLoad {
             calls_per_second: u32::try_from(per_second).unwrap_or(u32::MAX),
-            p50_ms: at(50),
-            p99_ms: at(99),
+            p50_ms: percentile_ms(50),
+            p99_ms: percentile_ms(99),
         })
     }
 }

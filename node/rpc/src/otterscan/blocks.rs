@@ -34,12 +34,14 @@ fn summary(stored: &StoredBlock) -> Value {
     block
 }
 
-/// Returns the ether that a block created; an empty object where only a pruned state would tell.
+/// Returns the ether that a block created, or an empty object if that depends on a pruned state.
 fn issuance(rpc: &RpcCall, height: Height) -> Result<Value, RpcError> {
-    let (spec, head) = (rpc.chain().spec(), rpc.state(BlockParam::Latest)?);
+    let spec = rpc.chain().spec();
+    let head_state = rpc.state(BlockParam::Latest)?;
+
     let reward = if height == spec.origin().height() {
         0
-    } else if !has_params_record(&*head).map_err(RpcError::internal)? {
+    } else if !has_params_record(&*head_state).map_err(RpcError::internal)? {
         spec.genesis_params().block_reward.0
     } else if let Ok(state) = rpc.chain().state(height) {
         let schedule = params_schedule(spec, &*state).map_err(RpcError::internal)?;
@@ -47,6 +49,7 @@ fn issuance(rpc: &RpcCall, height: Height) -> Result<Value, RpcError> {
     } else {
         return Ok(json!({}));
     };
+
     Ok(json!(InternalIssuance {
         block_reward: U256::from(reward),
         uncle_reward: U256::ZERO,
@@ -60,9 +63,11 @@ pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
         return rpc.json(&Value::Null);
     };
     need_receipts(&stored)?;
-    let receipts = stored.receipts.iter();
-    let fees =
-        receipts.map(|paid| U256::from(paid.gas_used) * U256::from(paid.effective_gas_price));
+
+    let fees = stored
+        .receipts
+        .iter()
+        .map(|receipt| U256::from(receipt.gas_used) * U256::from(receipt.effective_gas_price));
     rpc.json(&json!({
         "block": summary(&stored),
         "issuance": issuance(rpc, Height(stored.block.header.number))?,
@@ -70,12 +75,12 @@ pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
     }))
 }
 
-/// `ots_getBlockTransactions`.
+/// The page of a block's transactions that `ots_getBlockTransactions` asks for.
 pub(crate) struct Page {
     block: BlockParam,
-    /// Counted from the end of the block.
-    number: usize,
-    size: usize,
+    /// Pages are counted from the end of the block.
+    page_number: usize,
+    page_size: usize,
 }
 
 impl Page {
@@ -86,28 +91,38 @@ impl Page {
         let Count(number) = params.optional(1)?.unwrap_or(Count(0));
         Ok(Self {
             block,
-            number: usize::try_from(number).unwrap_or(usize::MAX),
-            size: page_size_up_to(params.optional(2)?, 2, MAX_PAGE_SIZE)?,
+            page_number: usize::try_from(number).unwrap_or(usize::MAX),
+            page_size: page_size_up_to(params.optional(2)?, 2, MAX_PAGE_SIZE)?,
         })
     }
 
-    /// Returns the transactions in the order of the block, and their receipts without logs; `null` for an unknown block.
+    /// Returns the page's transactions in block order, and their receipts without logs. Returns
+    /// `null` for an unknown block.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let Some(stored) = rpc.block(self.block)? else {
             return rpc.json(&Value::Null);
         };
         need_receipts(&stored)?;
-        let all = &stored.block.transactions;
-        let end = all
-            .len()
-            .saturating_sub(self.number.saturating_mul(self.size));
-        let wanted = all.iter().zip(stored.receipts.iter()).enumerate();
-        let (mut transactions, mut receipts) = (Vec::new(), Vec::new());
-        for (index, (tx, receipt)) in wanted.take(end).skip(end.saturating_sub(self.size)) {
+
+        let block_transactions = &stored.block.transactions;
+        let skipped_from_end = self.page_number.saturating_mul(self.page_size);
+        let end = block_transactions.len().saturating_sub(skipped_from_end);
+        let start = end.saturating_sub(self.page_size);
+        let page = block_transactions
+            .iter()
+            .zip(stored.receipts.iter())
+            .enumerate()
+            .take(end)
+            .skip(start);
+
+        let mut transactions = Vec::new();
+        let mut receipts = Vec::new();
+        for (index, (tx, receipt)) in page {
             let selector: Bytes = tx.envelope().input().iter().take(SELECTOR_BYTES).collect();
-            let mut shown = json!(convert::mined(&stored, index, tx));
-            shown["input"] = json!(selector);
-            transactions.push(shown);
+            let mut tx_json = json!(convert::mined(&stored, index, tx));
+            tx_json["input"] = json!(selector);
+            transactions.push(tx_json);
+
             let outcome = OtsReceipt {
                 status: receipt.success,
                 cumulative_gas_used: receipt.cumulative_gas_used,
@@ -117,6 +132,7 @@ impl Page {
             };
             receipts.push(convert::receipt_around(&stored, index, outcome));
         }
+
         let mut block = summary(&stored);
         block["transactions"] = transactions.into();
         rpc.json(&json!({ "fullblock": block, "receipts": receipts }))

@@ -1,4 +1,5 @@
-//! The calls within a transaction: `ots_traceTransaction`, `ots_getInternalOperations`, `ots_getTransactionError`.
+//! The calls within a transaction: `ots_traceTransaction`, `ots_getInternalOperations` and
+//! `ots_getTransactionError`.
 
 use std::{iter, sync::Arc};
 
@@ -17,12 +18,13 @@ use crate::{
     error::RpcError,
 };
 
-/// Executes a block again, and passes the outermost call of each transaction from `from` on to `each` until that returns `false`.
+/// Re-executes a block, and passes the outermost call of each transaction from `first_index` on to
+/// `visit`. Stops when `visit` returns `false`.
 pub(super) fn replay(
     rpc: &RpcCall,
     stored: &Arc<StoredBlock>,
-    from: usize,
-    mut each: impl FnMut(usize, &CallFrame) -> Result<bool, RpcError>,
+    first_index: usize,
+    mut visit: impl FnMut(usize, &CallFrame) -> Result<bool, RpcError>,
 ) -> Result<(), RpcError> {
     let options = Options::of(GethDebugTracingOptions::call_tracer(CallConfig::default()));
     let before = Before::of(rpc, stored, None)?;
@@ -30,17 +32,18 @@ pub(super) fn replay(
         rpc,
         &options,
         &options.deadline(rpc),
-        from,
+        first_index,
         |index, trace| {
             let GethTrace::CallTracer(root) = trace.result else {
                 return Err(RpcError::internal("the call tracer returned no calls"));
             };
-            each(index, &root)
+            visit(index, &root)
         },
     )
 }
 
-/// Returns the calls that `keeps` accepts together with all their callers, in the order of execution, each with its depth.
+/// Returns the calls of a trace in execution order, each with its depth. A call that `keeps`
+/// rejects is left out, along with all calls nested in it.
 fn walk(
     root: &CallFrame,
     keeps: fn(&CallFrame) -> bool,
@@ -54,10 +57,11 @@ fn walk(
     })
 }
 
-/// Returns the transfers, creations and self-destructs that contracts made, except those that were reverted.
+/// Returns the transfers, creations and self-destructs that contracts made, except reverted ones.
 pub(super) fn internal_operations(root: &CallFrame) -> impl Iterator<Item = InternalOperation> {
-    let lasting = walk(root, |frame| frame.error.is_none());
-    lasting.skip(1).filter_map(|(_, frame)| {
+    let successful_calls = walk(root, |frame| frame.error.is_none());
+    // Skip the outermost call, which is the transaction itself.
+    successful_calls.skip(1).filter_map(|(_, frame)| {
         let value = frame.value.unwrap_or_default();
         let r#type = match frame.typ.as_str() {
             "CALL" if !value.is_zero() => OperationType::OpTransfer,
@@ -75,15 +79,15 @@ pub(super) fn internal_operations(root: &CallFrame) -> impl Iterator<Item = Inte
     })
 }
 
-/// Traces one transaction, and writes what `show` makes of its calls.
-fn traced<T: serde::Serialize>(
+/// Traces one transaction, and answers with what `render` makes of its outermost call.
+fn answer_from_trace<T: serde::Serialize>(
     rpc: &RpcCall,
     (stored, index): (Arc<StoredBlock>, usize),
-    show: impl Fn(&CallFrame) -> T,
+    render: impl Fn(&CallFrame) -> T,
 ) -> Answer {
     let mut answer = rpc.answer();
     replay(rpc, &stored, index, |_, root| {
-        answer.push_json(&show(root))?;
+        answer.push_json(&render(root))?;
         Ok(false)
     })?;
     Ok(answer)
@@ -91,7 +95,7 @@ fn traced<T: serde::Serialize>(
 
 /// `ots_traceTransaction`.
 pub(crate) fn all(rpc: &RpcCall, hash: &B256) -> Answer {
-    traced(rpc, locate(rpc, hash)?, |root| {
+    answer_from_trace(rpc, locate(rpc, hash)?, |root| {
         let entries = walk(root, |_| true).map(|(depth, frame)| TraceEntry {
             r#type: frame.typ.clone(),
             depth,
@@ -108,7 +112,7 @@ pub(crate) fn all(rpc: &RpcCall, hash: &B256) -> Answer {
 
 /// `ots_getInternalOperations`.
 pub(crate) fn operations(rpc: &RpcCall, hash: &B256) -> Answer {
-    traced(rpc, locate(rpc, hash)?, |root| {
+    answer_from_trace(rpc, locate(rpc, hash)?, |root| {
         internal_operations(root).collect::<Vec<_>>()
     })
 }
@@ -120,14 +124,18 @@ pub(crate) fn revert_data(rpc: &RpcCall, hash: &B256) -> Answer {
     if receipt.is_some_and(|receipt| receipt.success) {
         return rpc.json(&Bytes::new());
     }
+
     if let Some(failure) = receipt.and_then(|receipt| receipt.failure.as_ref()) {
-        // A trace gives what was cut off, while the state lasts.
+        // A receipt stores only the start of long revert data. A trace recovers the rest, but only
+        // while this node has the state before the block.
         let has_state = stored.block.header.number > rpc.chain().oldest_state().0;
-        if failure.size() < MAX_REVERT_BYTES || !has_state {
+        let is_complete = failure.size() < MAX_REVERT_BYTES;
+        if is_complete || !has_state {
             return rpc.json(&Bytes::copy_from_slice(failure.data().unwrap_or_default()));
         }
     }
-    traced(rpc, (stored, index), |root| {
+
+    answer_from_trace(rpc, (stored, index), |root| {
         let reverted = root.output.clone().filter(|_| root.error.is_some());
         reverted.unwrap_or_default()
     })

@@ -1,7 +1,7 @@
 //! The history of an address: `ots_searchTransactionsBefore`, `ots_searchTransactionsAfter`.
 //!
-//! A client's cursor is a block number, so a page never splits a block. Its cost depends on the blocks that it shows, not on
-//! the length of the history.
+//! A client's cursor is a block number, so a page never splits a block. The cost of a page depends
+//! on the blocks that it shows, not on the length of the history.
 
 use std::ops::Range;
 
@@ -22,19 +22,19 @@ use crate::{
     params::{AddressParam, Count, Params},
 };
 
-/// Reads the index for a range of blocks.
+/// Looks up an address's transactions in a range of blocks, using the address index.
 pub(super) fn in_blocks(
     rpc: &Rpc,
     address: &Address,
     blocks: Range<u64>,
     order: Order,
-    most: usize,
+    max_transactions: usize,
 ) -> Result<AddressTransactions, RpcError> {
-    let places = (Height(blocks.start), 0)..(Height(blocks.end), 0);
-    indexed(rpc, address, places, order, most)
+    let positions = (Height(blocks.start), 0)..(Height(blocks.end), 0);
+    indexed(rpc, address, positions, order, max_transactions)
 }
 
-/// Returns the error for a search that reaches below the index.
+/// Returns the error for a search that needs blocks which are older than the address index.
 pub(super) fn not_indexed(complete_from: Height) -> RpcError {
     let message = format!(
         "address index: this node has it from block {complete_from} on; earlier blocks were pruned, are being backfilled, or \
@@ -54,52 +54,61 @@ struct TimedReceipt {
 /// A page of an address's history.
 pub(crate) struct Search {
     address: Address,
-    /// The block beyond which the page starts; 0 for the end of the chain from which `order` counts.
-    cursor: u64,
+    /// The page starts with the next block after this one, in `order`. With 0, it starts at the
+    /// newest or the oldest block of the chain.
+    cursor_block: u64,
     order: Order,
-    size: usize,
+    page_size: usize,
 }
 
 impl Search {
     /// Reads the parameters.
     pub(crate) fn read(params: &Params<'_>, order: Order) -> Result<Self, RpcError> {
         params.at_most(3)?;
-        let (AddressParam(address), Count(cursor)) = (params.required(0)?, params.required(1)?);
+        let AddressParam(address) = params.required(0)?;
+        let Count(cursor_block) = params.required(1)?;
         Ok(Self {
             address,
-            cursor,
+            cursor_block,
             order,
-            size: page_size(params.optional(2)?, 2)?,
+            page_size: page_size(params.optional(2)?, 2)?,
         })
     }
 
     /// Returns the blocks of the page, and whether the history ends with them.
-    fn blocks(&self, rpc: &Rpc) -> Result<(Range<u64>, bool), RpcError> {
-        let find = |blocks, most| in_blocks(rpc, &self.address, blocks, self.order, most);
-        let (first, end) = (rpc.origin_height() + 1, rpc.head_height() + 1);
-        let all = match (self.order, self.cursor) {
+    fn page_blocks(&self, rpc: &Rpc) -> Result<(Range<u64>, bool), RpcError> {
+        let find = |blocks, limit| in_blocks(rpc, &self.address, blocks, self.order, limit);
+
+        let first = rpc.origin_height() + 1;
+        let end = rpc.head_height() + 1;
+        let searched = match (self.order, self.cursor_block) {
             (_, 0) => first..end,
             (Order::NewestFirst, cursor) => first..cursor.min(end),
             (Order::OldestFirst, cursor) => cursor.saturating_add(1).max(first)..end,
         };
-        let found = find(all.clone(), self.size)?;
-        let (page, rest) = match (found.heights_and_indexes.get(self.size - 1), self.order) {
-            (None, _) => (all, 0..0),
-            (Some(&(Height(last), _)), Order::NewestFirst) => (last..all.end, all.start..last),
+
+        // The page ends with the whole block of the transaction that fills it.
+        let found = find(searched.clone(), self.page_size)?;
+        let last_of_full_page = found.heights_and_indexes.get(self.page_size - 1);
+        let (page, rest) = match (last_of_full_page, self.order) {
+            (None, _) => (searched, 0..0),
+            (Some(&(Height(last), _)), Order::NewestFirst) => {
+                (last..searched.end, searched.start..last)
+            }
             (Some(&(Height(last), _)), Order::OldestFirst) => {
-                (all.start..last + 1, last + 1..all.end)
+                (searched.start..last + 1, last + 1..searched.end)
             }
         };
-        let beyond = find(rest.clone(), 1)?;
-        Ok((
-            page,
-            beyond.heights_and_indexes.is_empty() && covers(&beyond, &rest),
-        ))
+
+        let beyond_page = find(rest.clone(), 1)?;
+        let is_end =
+            beyond_page.heights_and_indexes.is_empty() && index_covers(&beyond_page, &rest);
+        Ok((page, is_end))
     }
 
     /// Returns the transactions, newest first, and their receipts.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
-        let (blocks, is_end) = self.blocks(rpc)?;
+        let (blocks, is_end) = self.page_blocks(rpc)?;
         let found = in_blocks(
             rpc,
             &self.address,
@@ -107,17 +116,22 @@ impl Search {
             Order::NewestFirst,
             usize::MAX,
         )?;
-        if !covers(&found, &blocks) {
+        if !index_covers(&found, &blocks) {
             return Err(not_indexed(found.complete_from_height));
         }
-        let (mut txs, mut receipts) = (rpc.answer(), rpc.answer());
-        for places in found.heights_and_indexes.chunk_by(|a, b| a.0 == b.0) {
-            write_block(rpc, places, &mut txs, &mut receipts)?;
+
+        let mut txs = rpc.answer();
+        let mut receipts = rpc.answer();
+        for positions in found.heights_and_indexes.chunk_by(|a, b| a.0 == b.0) {
+            write_block(rpc, positions, &mut txs, &mut receipts)?;
         }
+
+        // For Otterscan, the first page is the newest, whichever way the search goes.
         let (is_first, is_last) = match self.order {
-            Order::NewestFirst => (self.cursor == 0, is_end),
-            Order::OldestFirst => (is_end, self.cursor == 0),
+            Order::NewestFirst => (self.cursor_block == 0, is_end),
+            Order::OldestFirst => (is_end, self.cursor_block == 0),
         };
+
         let mut answer = rpc.answer();
         answer
             .push(format!(r#"{{"firstPage":{is_first},"lastPage":{is_last},"txs":["#).as_bytes())?;
@@ -130,31 +144,37 @@ impl Search {
 }
 
 /// Returns whether the index was complete for these blocks.
-fn covers(found: &AddressTransactions, blocks: &Range<u64>) -> bool {
+fn index_covers(found: &AddressTransactions, blocks: &Range<u64>) -> bool {
     blocks.is_empty() || found.complete_from_height.0 <= blocks.start
 }
 
-/// Appends some transactions of one block to a list, and their receipts to another.
+/// Appends the transactions at `positions`, which are all in one block, to `txs`, and their
+/// receipts to `receipts`.
 fn write_block(
     rpc: &RpcCall,
-    places: &[(Height, usize)],
+    positions: &[(Height, usize)],
     txs: &mut AnswerBuffer,
     receipts: &mut AnswerBuffer,
 ) -> Result<(), RpcError> {
     rpc.call_deadline.check()?;
-    let stored = rpc.final_block(places[0].0.0)?;
+    let (Height(height), _) = positions[0];
+    let stored = rpc.final_block(height)?;
     need_receipts(&stored)?;
-    let mut first_logs = vec![0];
-    first_logs.extend(stored.receipts.iter().scan(0, |sum, receipt| {
+
+    // Logs are numbered across the block, so compute the index of each transaction's first log.
+    let mut first_log_indexes = vec![0];
+    first_log_indexes.extend(stored.receipts.iter().scan(0, |sum, receipt| {
         *sum += receipt.logs.len();
         Some(*sum)
     }));
-    for &(_, index) in places {
+
+    for &(_, index) in positions {
         let missing = || RpcError::internal("an indexed transaction is not in its block");
         let tx = stored.block.transactions.get(index).ok_or_else(missing)?;
-        let logs = stored.receipts.get(index).ok_or_else(missing)?.logs.len();
-        let _logs = rpc.reserve(logs.saturating_mul(convert::LOG_BYTES))?;
-        let receipt = convert::one_receipt(&stored, index, first_logs[index] as u64);
+        let log_count = stored.receipts.get(index).ok_or_else(missing)?.logs.len();
+        let _log_memory = rpc.reserve(log_count.saturating_mul(convert::LOG_BYTES))?;
+        let receipt = convert::one_receipt(&stored, index, first_log_indexes[index] as u64);
+
         if !txs.is_empty() {
             txs.push(b",")?;
             receipts.push(b",")?;

@@ -1,7 +1,8 @@
-//! Otterscan's API (`ots_*`), on the index by address, the state history and the call tracer.
+//! Otterscan's API (`ots_*`), built on the address index, the state history and the call tracer.
 //!
-//! Forms follow Otterscan's documentation, and Erigon where that is silent. A search that would need blocks or state which this
-//! node lacks is refused, never cut short. `docs/json-rpc.md` lists the deviations.
+//! The formats follow Otterscan's documentation, and Erigon where the documentation is silent. A
+//! search that would need blocks or state which this node lacks is refused, never cut short.
+//! `docs/json-rpc.md` lists the deviations.
 
 pub(super) mod blocks;
 pub(super) mod calls;
@@ -38,6 +39,7 @@ pub(super) fn has_code(rpc: &RpcCall, params: &Params<'_>) -> Answer {
         Some(block) => block,
         None => params.optional(1)?.unwrap_or_default(),
     };
+
     let account = account_in(&*rpc.state(block)?, &address)?;
     rpc.json(&account.is_some_and(|account| account.has_code()))
 }

@@ -1,7 +1,9 @@
-//! The transaction that used a nonce or created a contract: `ots_getTransactionBySenderAndNonce`, `ots_getContractCreator`.
+//! Finds the transaction that used a nonce or created a contract:
+//! `ots_getTransactionBySenderAndNonce` and `ots_getContractCreator`.
 //!
-//! Nonces only grow, and since EIP-6780 code that outlives its transaction stays, so a bisection of the state history finds the
-//! block. What happened before the oldest state is looked up in the index by address.
+//! Nonces only grow, and since EIP-6780 code that outlives its creating transaction is never
+//! removed. Bisecting the state history therefore finds the block. Anything older than the oldest
+//! state is looked up in the address index.
 
 use std::{ops::Range, sync::Arc};
 
@@ -19,125 +21,146 @@ use super::{
 };
 use crate::{call::RpcCall, error::RpcError, params::BlockParam, state::account_in};
 
-/// Oldest transactions of a contract among which its creation is looked for: an address can be paid before it has code.
-const FIRST_TRANSACTIONS: usize = 100;
-/// Blocks that a search for a nonce reads from the start before it bisects: many accounts send early, and then only receive.
-const FIRST_BLOCKS: usize = 8;
-/// Blocks that such a search may read: a bisection needs some twenty, besides those in which the sender only receives.
-const MAX_BLOCKS: usize = 256;
+/// How many of a contract's oldest transactions are searched for its creation. The creation need
+/// not be the first, because an address can be paid before it has code.
+const MAX_CREATION_CANDIDATES: usize = 100;
+/// How many blocks a search for a nonce reads in order before it starts to bisect. Many accounts
+/// send early on, and afterwards only receive.
+const BLOCKS_BEFORE_BISECTING: usize = 8;
+/// The most blocks that a search for a nonce may read. A bisection needs about twenty, plus the
+/// blocks in which the sender only receives.
+const MAX_BLOCKS_READ: usize = 256;
 
-/// When an account came to fulfil a condition.
-enum Since {
-    /// With this block.
-    Block(u64),
-    /// With this block, whose state is the oldest one, or earlier.
-    AtLatest(u64),
+/// The block with which an account first met a condition.
+enum FirstMet {
+    /// Exactly this block.
+    InBlock(u64),
+    /// This block, whose state is the oldest that the node has, or an earlier one.
+    AtOrBefore(u64),
 }
 
-/// Returns the account after a block, and whether it is a contract rather than an account that can send transactions.
+/// Returns the account after a block, and whether it is a contract. An account whose code is an
+/// EIP-7702 delegation can send transactions, and does not count as a contract.
 fn account_at(rpc: &RpcCall, address: &Address, height: u64) -> Result<(Account, bool), RpcError> {
     let state = rpc.state(BlockParam::Number(height))?;
     let account = account_in(&*state, address)?.unwrap_or_default();
     if !account.has_code() {
         return Ok((account, false));
     }
+
     let code = state.code(&account.code_hash).map_err(RpcError::internal)?;
     let is_delegated = code.is_some_and(|code| code.starts_with(&EIP7702_DELEGATION_DESIGNATOR));
     Ok((account, !is_delegated))
 }
 
-/// Finds the block from which on a condition holds that holds at `head`.
-fn since(
+/// Bisects the state history for the first block after which an account meets `condition`. The
+/// condition must hold at `head`.
+fn find_first_met(
     rpc: &RpcCall,
     address: &Address,
     head: u64,
     condition: impl Fn(&Account) -> bool,
-) -> Result<Since, RpcError> {
+) -> Result<FirstMet, RpcError> {
     let chain = rpc.chain();
     let mut oldest = chain.oldest_state().0;
     if !chain.origin().is_history_complete(chain.oldest_block()) {
         oldest = oldest.max(chain.oldest_block().0);
     }
-    let mut open = oldest..head;
-    while !open.is_empty() {
+
+    let mut candidates = oldest..head;
+    while !candidates.is_empty() {
         rpc.call_deadline.check()?;
-        let middle = open.start.midpoint(open.end);
+        let middle = candidates.start.midpoint(candidates.end);
         let account = account_in(&*rpc.state(BlockParam::Number(middle))?, address)?;
-        match condition(&account.unwrap_or_default()) {
-            true => open.end = middle,
-            false => open.start = middle + 1,
+        if condition(&account.unwrap_or_default()) {
+            candidates.end = middle;
+        } else {
+            candidates.start = middle + 1;
         }
     }
-    Ok(match open.start > oldest {
-        true => Since::Block(open.start),
-        false => Since::AtLatest(oldest),
-    })
+
+    if candidates.start > oldest {
+        Ok(FirstMet::InBlock(candidates.start))
+    } else {
+        Ok(FirstMet::AtOrBefore(oldest))
+    }
 }
 
 /// Returns nonce and hash of a sender's transactions in a block.
 fn sent_in(stored: &StoredBlock, sender: Address) -> impl Iterator<Item = (u64, B256)> {
-    let all = stored.block.transactions.iter();
-    let sent = all.filter(move |tx| tx.sender() == sender);
-    sent.map(|tx| (tx.nonce(), tx.hash()))
+    stored
+        .block
+        .transactions
+        .iter()
+        .filter(move |tx| tx.sender() == sender)
+        .map(|tx| (tx.nonce(), tx.hash()))
 }
 
-/// Returns the final transaction of a sender with a nonce. An authorization (EIP-7702) or the genesis may have used the nonce instead.
+/// Returns the hash of the sender's final transaction with this nonce. Even a used nonce may have
+/// no transaction, because an authorization (EIP-7702) or the genesis may have used it.
 pub(crate) fn sent(rpc: &RpcCall, sender: Address, nonce: u64) -> Result<Option<B256>, RpcError> {
     let head = rpc.head_height();
     let (account, is_contract) = account_at(rpc, &sender, head)?;
     if account.nonce <= nonce || is_contract {
         return Ok(None);
     }
-    match since(rpc, &sender, head, |account| account.nonce > nonce)? {
-        Since::Block(height) => {
+
+    match find_first_met(rpc, &sender, head, |account| account.nonce > nonce)? {
+        FirstMet::InBlock(height) => {
             let stored = rpc.final_block(height)?;
             let found = sent_in(&stored, sender).find(|(used, _)| *used == nonce);
             Ok(found.map(|(_, hash)| hash))
         }
-        Since::AtLatest(height) if height == rpc.origin_height() => Ok(None),
-        Since::AtLatest(height) => {
+        FirstMet::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
+        FirstMet::AtOrBefore(height) => {
             sent_by_index(rpc, sender, nonce, rpc.origin_height() + 1..height + 1)
         }
     }
 }
 
-/// Bisects the blocks in which the sender has transactions. Blocks in which it only receives are read once at most.
+/// Finds the transaction with this nonce by bisecting the blocks that the address index lists for
+/// the sender. A block in which the sender only receives is read at most once.
 fn sent_by_index(
     rpc: &RpcCall,
     sender: Address,
     nonce: u64,
-    mut open: Range<u64>,
+    mut candidates: Range<u64>,
 ) -> Result<Option<B256>, RpcError> {
-    let mut read = 0;
-    while !open.is_empty() {
-        let from = match read < FIRST_BLOCKS {
-            true => open.start,
-            false => open.start.midpoint(open.end),
+    let mut blocks_read = 0;
+    while !candidates.is_empty() {
+        let from = if blocks_read < BLOCKS_BEFORE_BISECTING {
+            candidates.start
+        } else {
+            candidates.start.midpoint(candidates.end)
         };
-        let Some(stored) = next_sending(rpc, sender, from..open.end, &mut read)? else {
-            open.end = from;
+
+        let Some(stored) = next_sending_block(rpc, sender, from..candidates.end, &mut blocks_read)?
+        else {
+            candidates.end = from;
             continue;
         };
         match sent_in(&stored, sender).find(|(used, _)| *used >= nonce) {
             Some((used, hash)) if used == nonce => return Ok(Some(hash)),
-            Some(_) => open.end = from,
-            None => open.start = stored.block.header.number + 1,
+            Some(_) => candidates.end = from,
+            None => candidates.start = stored.block.header.number + 1,
         }
     }
-    // Without a transaction with a lower nonce, the wanted one may lie below the index.
-    let index = in_blocks(rpc, &sender, open.clone(), Order::OldestFirst, 0)?;
-    match index.complete_from_height.0 > open.start {
-        true => Err(not_indexed(index.complete_from_height)),
-        false => Ok(None),
+
+    // Unless the search has found a lower nonce, the transaction may be older than the index.
+    let index = in_blocks(rpc, &sender, candidates.clone(), Order::OldestFirst, 0)?;
+    if index.complete_from_height.0 > candidates.start {
+        return Err(not_indexed(index.complete_from_height));
     }
+    Ok(None)
 }
 
-/// Returns the first of these blocks that has a transaction of the sender. `read` counts the blocks of the whole search.
-fn next_sending(
+/// Returns the first of `blocks` in which the sender sent a transaction. `blocks_read` counts the
+/// blocks that the whole search has read.
+fn next_sending_block(
     rpc: &RpcCall,
     sender: Address,
     mut blocks: Range<u64>,
-    read: &mut usize,
+    blocks_read: &mut usize,
 ) -> Result<Option<Arc<StoredBlock>>, RpcError> {
     loop {
         rpc.call_deadline.check()?;
@@ -145,14 +168,16 @@ fn next_sending(
         let Some(&(Height(height), _)) = next.heights_and_indexes.first() else {
             return Ok(None);
         };
-        *read += 1;
-        if *read > MAX_BLOCKS {
+
+        *blocks_read += 1;
+        if *blocks_read > MAX_BLOCKS_READ {
             let message = format!(
                 "historical state not available: the nonce was used before this node's oldest state, and {sender} receives \
                  in too many blocks to search its history; ask an archive node"
             );
             return Err(RpcError::server(message).because(STATE_NOT_HELD));
         }
+
         let stored = rpc.final_block(height)?;
         if sent_in(&stored, sender).next().is_some() {
             return Ok(Some(stored));
@@ -161,7 +186,8 @@ fn next_sending(
     }
 }
 
-/// Returns the creation of a contract; `None` for other accounts, and for contracts that no transaction created.
+/// Returns the creation of a contract. Returns `None` for other accounts, and for contracts that no
+/// transaction created.
 pub(crate) fn creator(
     rpc: &RpcCall,
     contract: Address,
@@ -172,30 +198,35 @@ pub(crate) fn creator(
     if !is_contract || account.nonce == 0 {
         return Ok(None);
     }
-    match since(rpc, &contract, head, Account::has_code)? {
-        Since::Block(height) => {
+
+    match find_first_met(rpc, &contract, head, Account::has_code)? {
+        FirstMet::InBlock(height) => {
             let stored = rpc.final_block(height)?;
             match deployed_in(&stored, contract) {
                 Some(creation) => Ok(Some(creation)),
                 None => created_by_contract(rpc, &stored, contract),
             }
         }
-        Since::AtLatest(height) if height == rpc.origin_height() => Ok(None),
-        Since::AtLatest(height) => deployed_by_index(rpc, contract, height).map(Some),
+        FirstMet::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
+        FirstMet::AtOrBefore(height) => deployed_by_index(rpc, contract, height).map(Some),
     }
 }
 
 /// Returns the creation of a contract if a transaction of the block deployed it directly.
 fn deployed_in(stored: &StoredBlock, contract: Address) -> Option<ContractCreator> {
-    let mut all = stored.block.transactions.iter();
-    let tx = all.find(|tx| tx.is_create() && tx.sender().create(tx.nonce()) == contract)?;
+    let tx = stored
+        .block
+        .transactions
+        .iter()
+        .find(|tx| tx.is_create() && tx.sender().create(tx.nonce()) == contract)?;
     Some(ContractCreator {
         hash: tx.hash(),
         creator: tx.sender(),
     })
 }
 
-/// Traces a block for the creation of a contract. The last one counts: an earlier one destroyed itself.
+/// Traces a block to find where another contract created `contract`. If several transactions
+/// created it, the last one counts, because the earlier instances must have self-destructed.
 fn created_by_contract(
     rpc: &RpcCall,
     stored: &Arc<StoredBlock>,
@@ -226,21 +257,23 @@ fn deployed_by_index(
     oldest: u64,
 ) -> Result<ContractCreator, RpcError> {
     let blocks = rpc.origin_height() + 1..oldest + 1;
-    let mut first = in_blocks(
+    let mut first_positions = in_blocks(
         rpc,
         &contract,
         blocks,
         Order::OldestFirst,
-        FIRST_TRANSACTIONS,
+        MAX_CREATION_CANDIDATES,
     )?
     .heights_and_indexes;
-    first.dedup_by_key(|(height, _)| *height);
-    for (Height(height), _) in first {
+    first_positions.dedup_by_key(|(height, _)| *height);
+
+    for (Height(height), _) in first_positions {
         rpc.call_deadline.check()?;
         if let Some(creation) = deployed_in(&*rpc.final_block(height)?, contract) {
             return Ok(creation);
         }
     }
+
     let message = format!(
         "historical state not available: {contract} existed at block {oldest}, this node's oldest state, and the address index has \
          no transaction that deployed it; ask an archive node"

@@ -116,7 +116,7 @@ pub(super) async fn read_to_end(stream: &mut TcpStream) -> String {
 }
 
 #[tokio::test]
-async fn wrong_bodies_get_the_standard_codes() {
+async fn malformed_bodies_get_the_standard_error_codes() {
     let server = Server::start(RpcLimits::default());
     let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     let deep_params = format!(
@@ -264,7 +264,7 @@ async fn the_sends_of_a_batch_are_answered_as_if_each_came_alone() {
 }
 
 #[tokio::test]
-async fn others_have_their_turn_between_the_calls_of_a_batch() {
+async fn a_batch_yields_to_other_clients_between_calls() {
     let fixture = Fixture::new(RpcLimits::default());
     let other = tokio::spawn(async {});
     let batch = format!("[{BLOCK_NUMBER},{BLOCK_NUMBER}]");
@@ -318,7 +318,7 @@ async fn large_bodies_are_refused_before_they_are_held() {
 }
 
 #[tokio::test]
-async fn pages_of_this_machine_may_call() {
+async fn cors_allows_local_origins() {
     let server = Server::start(RpcLimits::default());
     let url = format!("http://{}/", server.address);
     let client = axolotl_service::http_client::builder().build().unwrap();
@@ -466,7 +466,7 @@ async fn stop_with_open_connections() -> Duration {
 }
 
 #[tokio::test]
-async fn it_stops_with_open_connections() {
+async fn the_server_stops_with_open_connections() {
     stop_with_open_connections().await;
 }
 

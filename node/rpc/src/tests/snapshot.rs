@@ -115,7 +115,7 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
 }
 
 #[tokio::test]
-async fn a_node_without_blocks_says_so() {
+async fn a_node_without_blocks_refuses_a_snapshot() {
     let fixture = Fixture::new(RpcLimits::default());
     let valid = ticket(&fixture);
     let server = Server::of(fixture);

@@ -275,7 +275,7 @@ async fn a_client_that_falls_behind_is_closed_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_end_in_order_and_strange_ones_do_not_begin() {
+async fn connections_close_cleanly_and_unlisted_origins_are_refused() {
     let limits = RpcLimits {
         max_websockets: 1,
         ping_interval: Duration::from_millis(200),

@@ -125,13 +125,13 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
 }
 
 #[test]
-fn only_peers_that_nothing_needs_and_nobody_hears_are_optional() {
+fn only_unneeded_peers_without_address_hints_are_optional() {
     let [member, heard, replaced] = [1, 2, 3].map(|byte| PublicKey([byte; 32]));
     let admitted = Addresses::from([member, heard, replaced].map(|key| (key, Vec::new())));
     let registered = Registered {
         hints: Addresses::from([(heard, Vec::new())]),
         ..Registered::default()
     };
-    let found = optional(&admitted, &BTreeSet::from([member]), &registered);
+    let found = optional_peers(&admitted, &BTreeSet::from([member]), &registered);
     assert_eq!(found, BTreeSet::from([replaced]));
 }

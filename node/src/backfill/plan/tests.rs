@@ -57,7 +57,7 @@ impl Run {
     fn of(
         top: u64,
         offers: &[SourceWithBlocks],
-        answer: impl Fn(&Chunk) -> Result<usize, Miss>,
+        answer: impl Fn(&Chunk) -> Result<usize, FetchFailure>,
     ) -> Self {
         let mut run = Self {
             planner: Planner::new(0, None),
@@ -76,18 +76,18 @@ impl Run {
     fn round(
         &mut self,
         offers: &[SourceWithBlocks],
-        answer: &impl Fn(&Chunk) -> Result<usize, Miss>,
+        answer: &impl Fn(&Chunk) -> Result<usize, FetchFailure>,
     ) {
         (self.now, self.rounds) = (self.now + Duration::from_millis(100), self.rounds + 1);
         for chunk in self
             .planner
-            .plan(1..=self.top, offers, Load::Idle, self.now)
+            .plan(1..=self.top, offers, ChainLoad::Idle, self.now)
         {
             match answer(&chunk) {
                 Ok(bytes) if *chunk.heights.end() == self.top => {
                     let block = block(bytes);
                     self.planner
-                        .arrived(&chunk, &vec![block; chunk.count() as usize]);
+                        .record_success(&chunk, &vec![block; chunk.count() as usize]);
                     self.top = chunk.heights.start() - 1;
                     self.added.push((
                         chunk.source.to_string(),
@@ -96,7 +96,7 @@ impl Run {
                     ));
                 }
                 Ok(_) => {}
-                Err(miss) => self.planner.missed(&chunk, miss, self.now),
+                Err(miss) => self.planner.record_failure(&chunk, miss, self.now),
             }
         }
     }
@@ -126,7 +126,7 @@ fn block(bytes: usize) -> UnverifiedBlock {
 #[test]
 fn chunks_grow_again_after_a_stretch_of_large_blocks() {
     let run = Run::of(30_000, &[offer(1, 1)], |chunk| match chunk.heights.end() {
-        29_900.. if chunk.count() > 16 => Err(Miss::TooLarge(16)),
+        29_900.. if chunk.count() > 16 => Err(FetchFailure::TooLarge(16)),
         29_900.. => Ok(1 << 20),
         _ => Ok(600),
     });
@@ -136,7 +136,7 @@ fn chunks_grow_again_after_a_stretch_of_large_blocks() {
             .map(|(_, heights, _)| heights.clone().count() as u64),
     );
     assert_eq!(lengths.iter().min(), Some(&1), "{lengths:?}");
-    let full = lengths.iter().filter(|length| **length == CHUNK_BLOCKS);
+    let full = lengths.iter().filter(|length| **length == MAX_CHUNK_BLOCKS);
     assert_eq!(full.count(), 13, "{lengths:?}");
 }
 
@@ -160,7 +160,7 @@ fn peers_share_the_work_and_stored_history_gives_only_the_rest() {
 
 #[test]
 fn a_source_that_lies_or_stalls_delays_little() {
-    for miss in [Miss::Wrong, Miss::NoAnswer] {
+    for miss in [FetchFailure::WrongBlock, FetchFailure::NoAnswer] {
         let run = Run::of(50_000, &[offer(1, 1), offer(2, 1)], |chunk| {
             if chunk.source.to_string() == "1" {
                 Err(miss)
@@ -181,7 +181,7 @@ fn timed_round(
     now: Instant,
     seconds_of: impl Fn(&str) -> u64,
 ) -> Vec<String> {
-    let chunks = planner.plan(1..=top, offers, Load::Idle, now);
+    let chunks = planner.plan(1..=top, offers, ChainLoad::Idle, now);
     let mut names = Vec::from_iter(chunks.iter().map(|chunk| chunk.source.to_string()));
     let timings = Vec::from_iter(names.iter().map(|name| {
         let duration = Duration::from_secs(seconds_of(name));
@@ -194,7 +194,7 @@ fn timed_round(
 }
 
 #[test]
-fn a_dripping_source_is_passed_over_for_a_while_unless_no_other_has_the_blocks() {
+fn a_slow_source_is_skipped_for_a_while_unless_no_other_has_the_blocks() {
     let offers = [offer(1, 1), offer(2, 5_000), offer(3, 5_000)];
     let seconds_of = |name: &str| if name == "1" { 40 } else { 1 };
     let mut planner = Planner::new(0, None);
@@ -225,7 +225,7 @@ fn sources_with_different_gaps_complete_each_other() {
         ("2", 5_000..=5_000),
         ("2", 17..=2_999),
     ];
-    for miss in [Miss::NoBlock, Miss::NoReceipts] {
+    for miss in [FetchFailure::NoBlock, FetchFailure::NoReceipts] {
         let run = Run::of(9_000, &[offer(1, 1), offer(2, 1)], |chunk| {
             let lacks = |height: &u64| {
                 gaps.iter()
@@ -251,7 +251,9 @@ fn blocks_come_without_receipts_only_after_every_source_lacked_them_for_a_while(
             .clone()
             .find(|height| (4_000..=4_500).contains(height));
         let lost = lost.filter(|_| chunk.needs_receipts);
-        lost.map_or(Ok(600), |height| Err(Miss::NoReceipts(Height(height))))
+        lost.map_or(Ok(600), |height| {
+            Err(FetchFailure::NoReceipts(Height(height)))
+        })
     });
     let without = run
         .added
@@ -261,18 +263,18 @@ fn blocks_come_without_receipts_only_after_every_source_lacked_them_for_a_while(
         Vec::from_iter(without.map(|(_, heights, _)| *heights.end())),
         [4_500]
     );
-    assert!((LOST_AFTER..2 * LOST_AFTER).contains(&(run.now - start)));
+    assert!((MISSING_RECEIPTS_TIMEOUT..2 * MISSING_RECEIPTS_TIMEOUT).contains(&(run.now - start)));
 }
 
 #[test]
 fn a_rate_and_a_busy_chain_shrink_a_round() {
     let planner = Planner::new(0, None);
     assert_eq!(
-        planner.round_blocks(Load::Idle),
-        BUSY_DIVISOR * planner.round_blocks(Load::Busy)
+        planner.round_blocks(ChainLoad::Idle),
+        BUSY_DIVISOR * planner.round_blocks(ChainLoad::Busy)
     );
     assert_eq!(
-        Planner::new(0, NonZeroU32::new(7)).round_blocks(Load::Idle),
+        Planner::new(0, NonZeroU32::new(7)).round_blocks(ChainLoad::Idle),
         7
     );
 }

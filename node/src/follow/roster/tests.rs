@@ -6,10 +6,14 @@ fn at(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Notes these heads, and returns the primary.
+/// Records these heads, and returns the primary.
 fn step(roster: &mut Roster, ms: u64, own: u64, heads: &[Option<u64>]) -> usize {
     for (index, head) in heads.iter().enumerate() {
-        roster.note(index, head.map(Height).ok_or(Trouble::Malformed), at(ms));
+        roster.record_head(
+            index,
+            head.map(Height).ok_or(UpstreamFailure::Malformed),
+            at(ms),
+        );
     }
     roster.review(Height(own), at(ms));
     roster.primary()
@@ -34,10 +38,10 @@ fn a_failed_primary_is_replaced_at_once_and_returns_when_it_is_steady() {
 }
 
 #[test]
-fn the_first_upstream_has_a_moment_for_its_first_answer() {
+fn the_first_upstream_gets_a_grace_period_for_its_first_answer() {
     let mut roster = Roster::new(2);
     for (ms, expected) in [(10, None), (1_500, Some(1))] {
-        roster.note(1, Ok(Height(5)), at(ms));
+        roster.record_head(1, Ok(Height(5)), at(ms));
         assert_eq!(roster.review(Height(5), at(ms)), expected);
     }
 }
@@ -65,7 +69,7 @@ fn only_verified_blocks_show_that_a_primary_has_stalled() {
 }
 
 #[test]
-fn a_primary_that_only_claims_a_great_height_is_left() {
+fn a_primary_that_only_claims_a_great_height_is_replaced() {
     let mut roster = Roster::new(2);
     // While both are far ahead, this node is just behind.
     assert_eq!(step(&mut roster, 0, 5, &[Some(9_000), Some(900)]), 0);
@@ -77,15 +81,15 @@ fn a_primary_that_only_claims_a_great_height_is_left() {
 }
 
 #[test]
-fn a_liar_is_shunned_for_longer_each_time_and_does_not_return_as_the_primary() {
+fn a_liar_is_banned_for_longer_each_time_and_does_not_return_as_the_primary() {
     let (mut roster, mut now, mut bans) = (Roster::new(2), 0, Vec::new());
     for _ in 0..8 {
         for _ in 0..3 {
-            roster.strike(0, Trouble::Invalid, at(now));
+            roster.strike(0, UpstreamFailure::Invalid, at(now));
         }
         assert_eq!(step(&mut roster, now, 5, &[Some(5), Some(5)]), 1);
         assert_eq!(Vec::from_iter(roster.usable()), [1]);
-        bans.push(roster.shunned_for(0, at(now)).as_secs());
+        bans.push(roster.remaining_ban(0, at(now)).as_secs());
         now += bans.last().unwrap() * 1_000;
     }
     assert_eq!(bans, [1, 2, 4, 8, 16, 32, 60, 60]);
@@ -125,17 +129,17 @@ proptest! {
                     match conduct {
                         Conduct::Serves => {
                             heads[index] = round;
-                            roster.note(index, Ok(Height(round)), now);
+                            roster.record_head(index, Ok(Height(round)), now);
                         }
-                        Conduct::Stalls => roster.note(index, Ok(Height(heads[index])), now),
-                        Conduct::Fails => roster.note(index, Err(Trouble::Malformed), now),
-                        Conduct::Lies => roster.strike(index, Trouble::Invalid, now),
+                        Conduct::Stalls => roster.record_head(index, Ok(Height(heads[index])), now),
+                        Conduct::Fails => roster.record_head(index, Err(UpstreamFailure::Malformed), now),
+                        Conduct::Lies => roster.strike(index, UpstreamFailure::Invalid, now),
                     }
                 }
                 roster.review(Height(round), now);
                 let head = roster.head_of(roster.primary());
                 prop_assert!(head.is_ok_and(|head| round - head.0 <= 3), "round {}: {:?}", round, roster);
-                prop_assert!(roster.usable().all(|index| roster.shunned_for(index, now).is_zero()));
+                prop_assert!(roster.usable().all(|index| roster.remaining_ban(index, now).is_zero()));
             }
         }
     }

@@ -247,7 +247,7 @@ fn context() -> DirectiveContext {
             axolotl_common::LastObeyedAuthority::default(),
         )
         .unwrap(),
-        last: 5,
+        last_accepted_number: 5,
     }
 }
 
@@ -343,8 +343,8 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
         updates,
         interval: Some(Duration::from_millis(20)),
         label,
-        prompt: Arc::default(),
-        admitted,
+        heartbeat_trigger: Arc::default(),
+        is_admitted: admitted,
     };
     assert!(!*admission.borrow());
     let task = tokio::spawn(presence.run(shutdown.clone()));
@@ -371,7 +371,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
+async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
     let (fake, client, _dir) = start().await;
     let (updates, _heard) = mpsc::channel(16);
     let shutdown = CancellationToken::new();
@@ -424,8 +424,8 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
         updates,
         interval: Some(Duration::from_secs(3_600)),
         label: watch::Sender::new(NodeId::numbered(1)),
-        prompt: Arc::clone(&prompt),
-        admitted: watch::Sender::new(false),
+        heartbeat_trigger: Arc::clone(&prompt),
+        is_admitted: watch::Sender::new(false),
     };
     let task = tokio::spawn(presence.run(shutdown.clone()));
     // The second one is answered with a 404, after which the node registers and beats again.
@@ -448,7 +448,7 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_good_orders_arrive_each_once_and_numbered_durably() {
+async fn only_valid_directives_are_delivered_once_each_after_their_number_is_stored() {
     let (fake, client, _dir) = start().await;
     let (orders, mut heard) = mpsc::channel(16);
     let shutdown = CancellationToken::new();
@@ -489,7 +489,7 @@ async fn only_good_orders_arrive_each_once_and_numbered_durably() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_absent_registry_is_unreachable_and_a_bad_address_none() {
+async fn an_absent_registry_is_unreachable_and_an_invalid_url_is_rejected() {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     drop(listener);
@@ -653,8 +653,8 @@ async fn a_node_that_is_refused_while_it_runs_gets_the_proofs() {
                 updates,
                 interval: None,
                 label: watch::Sender::new(NodeId::numbered(1)),
-                prompt: Arc::default(),
-                admitted: watch::Sender::new(false),
+                heartbeat_trigger: Arc::default(),
+                is_admitted: watch::Sender::new(false),
             };
             let task = tokio::spawn(presence.run(CancellationToken::new()));
 

@@ -56,7 +56,7 @@ impl Directory {
                 axolotl_common::LastObeyedAuthority::default(),
             )
             .unwrap(),
-            last: 0,
+            last_accepted_number: 0,
         }
     }
 
@@ -151,16 +151,19 @@ fn a_kept_list_counts_only_where_the_authority_signed_it_for_this_node() {
         ("nothing", Vec::new()),
     ];
     for (case, bytes) in cases {
-        directory.data.write_record(RECORD, &bytes).unwrap();
+        directory.data.write_record(PEERS_RECORD, &bytes).unwrap();
         assert_eq!(directory.kept(), Addresses::new(), "{case}");
     }
-    directory.data.write_record(RECORD, &json(&good)).unwrap();
+    directory
+        .data
+        .write_record(PEERS_RECORD, &json(&good))
+        .unwrap();
     assert_eq!(directory.kept(), of(&[entry(1, &[1])]));
     // Without a registry nothing would replace it.
     let alone = PeerList::open(Arc::clone(&directory.data), None);
     assert_eq!(*alone.subscribe().borrow(), Registered::default());
     // A damaged file is no reason not to start.
-    let path = directory.data.path().join("records").join(RECORD);
+    let path = directory.data.path().join("records").join(PEERS_RECORD);
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[20] ^= 1;
     std::fs::write(&path, bytes).unwrap();

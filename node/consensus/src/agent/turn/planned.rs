@@ -190,7 +190,8 @@ impl AgentTurn<'_> {
         gains_vote && is_fit && supports_all_forks
     }
 
-    /// Adds approvals to the record or the motion with this hash, and gossips it if any of them is new.
+    /// Adds approvals to the record or the motion with this hash, and gossips the record if any
+    /// approval is new.
     pub(super) fn on_approvals_received(&mut self, record_hash: Hash, approvals: &[Approval]) {
         let chain = self.chain;
         let has_hash = |signed: &SignedRecord| signed.record.approval_hash(chain) == record_hash;

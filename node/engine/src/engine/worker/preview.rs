@@ -46,6 +46,7 @@ impl PreviewExecutor {
         latest_timestamp: u64,
         limit: &dyn TimeLimit,
     ) -> Result<Option<ExecutedPreview>, ExecutionError> {
+        // Part 0 starts a new preview, and so discards any unfinished one.
         let earlier = self.unfinished.take().filter(|_| part.index > 0);
         let is_abandoned = earlier.is_none() && part.index > 0;
         if is_abandoned || limit.left() == Some(Duration::ZERO) {

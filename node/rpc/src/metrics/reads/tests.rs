@@ -22,12 +22,12 @@ fn reads_are_counted_until_they_are_taken() {
 }
 
 #[test]
-fn the_newest_times_count() {
+fn percentiles_use_only_the_newest_durations() {
     let reads = ReadTimes::default();
-    for call in 0..3 * MAX_TIMES as u64 {
+    for call in 0..3 * MAX_SAMPLES as u64 {
         reads.add("eth_call", Duration::from_millis(call));
     }
     let load = reads.take(Duration::from_secs(1)).unwrap();
-    assert_eq!(load.calls_per_second, 3 * MAX_TIMES as u32);
-    assert!(load.p50_ms > 2 * MAX_TIMES as u32, "{load:?}");
+    assert_eq!(load.calls_per_second, 3 * MAX_SAMPLES as u32);
+    assert!(load.p50_ms > 2 * MAX_SAMPLES as u32, "{load:?}");
 }
