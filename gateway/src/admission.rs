@@ -1,4 +1,5 @@
-//! Admission control: refuses transactions that would wait too long, before their senders are recovered.
+//! Admission control: sheds (refuses) transactions that would wait too long, before their senders
+//! are recovered.
 
 use std::{sync::Arc, time::Instant};
 
@@ -14,10 +15,11 @@ use crate::{
     ticket::SharedShedder,
 };
 
-/// Senders recovered before other tasks get the thread: about 2 ms, so that probes and subscriptions stay on time.
-const RECOVERED_AT_ONCE: usize = 16;
+/// Senders that are recovered before the task yields its thread. They take about 2 ms, so probes
+/// and subscriptions stay on time.
+const RECOVERIES_PER_YIELD: usize = 16;
 
-/// Returns the refusal of a shed transaction, which is that of a node.
+/// Returns the error for a shed transaction, which is the same as that of a node with a full pool.
 pub(crate) fn full() -> RpcError {
     RpcError::server("txpool is full".into()).because(FULL)
 }
@@ -29,12 +31,15 @@ pub(crate) async fn admit(
     client: ClientPath,
     calls: Vec<&mut Call>,
 ) {
-    let passed = issue_tickets(shedder, relay, client, calls);
-    for (index, (call, is_resend)) in passed.into_iter().enumerate() {
-        if index > 0 && index % RECOVERED_AT_ONCE == 0 {
+    let admitted = issue_tickets(shedder, relay, client, calls);
+
+    for (index, (call, is_resend)) in admitted.into_iter().enumerate() {
+        if index > 0 && index % RECOVERIES_PER_YIELD == 0 {
             tokio::task::yield_now().await;
         }
         call.kind.recover_sender();
+
+        // Shed a transaction whose predecessor was probably shed: no block could include it.
         if let Kind::Send(sent) | Kind::SendAndWait(sent) = &call.kind
             && !is_resend
             && !shedder
@@ -46,38 +51,43 @@ pub(crate) async fn admit(
     }
 }
 
-/// Returns the calls that pass, and whether a node has accepted each before. Those always pass: "full" would make
-/// the client believe that its payment failed.
+/// Returns the admitted calls, each with whether a node has accepted its transaction before. Such a
+/// resend is always admitted: "txpool is full" would make the client believe that its payment
+/// failed.
 fn issue_tickets<'a>(
     shedder: &SharedShedder,
     relay: &Relay,
     client: ClientPath,
     calls: Vec<&'a mut Call>,
 ) -> Vec<(&'a mut Call, bool)> {
-    let (now, mut passed) = (Instant::now(), Vec::new());
+    let now = Instant::now();
     let pass = shedder.lock().decide(now, client, calls.len());
+
+    let mut admitted = Vec::new();
     for call in calls {
         let Kind::Signed { tx, .. } = &call.kind else {
             continue;
         };
-        let (hash, tip) = (*tx.tx_hash(), tx.priority_fee_or_price());
+        let hash = *tx.tx_hash();
+        let tip = tx.priority_fee_or_price();
+
         let is_resend = relay.sent().sent_at(now, &hash).is_some();
         let has_room = match pass {
             Pass::All => true,
-            Pass::Above(lowest) => tip > lowest,
+            Pass::Above(tip_threshold) => tip > tip_threshold,
             Pass::Nothing => false,
         };
         if has_room || is_resend {
             call.ticket = Some(Arc::new(shedder.enter(client, tip)));
-            passed.push((call, is_resend));
+            admitted.push((call, is_resend));
         } else {
             call.kind = Kind::Shed;
         }
     }
-    passed
+    admitted
 }
 
-/// Releases the ticket of a send that has got this reply.
+/// Releases the ticket of a send, with the outcome that `reply` shows.
 pub(crate) fn settle(call: &Call, reply: &Reply) {
     if let (Some(ticket), Kind::Send(sent) | Kind::SendAndWait(sent)) = (&call.ticket, &call.kind) {
         ticket.release(match reply.refusal() {
@@ -91,8 +101,10 @@ pub(crate) fn settle(call: &Call, reply: &Reply) {
     }
 }
 
-/// Returns whether a call ends a group of its batch. A group is admitted when its turn comes: until then its sends are no load
-/// on the nodes, and a client could hold their tickets by not reading its answer.
+/// Returns whether a call ends a group, the part of a batch that is admitted together.
+///
+/// A group is admitted only when its turn comes. Until then its sends put no load on the nodes, and
+/// a client could hold their tickets by not reading the answer.
 pub(crate) fn ends_group(call: &Call) -> bool {
     &*call.method != "eth_sendRawTransaction"
 }

@@ -1,7 +1,7 @@
 //! Forwards the transactions of a batch with one request to each node.
 //!
-//! The transactions of a sender keep their order. One that its node does not settle is sent again alone, with the usual
-//! failover.
+//! The transactions of a sender keep their order. A transaction that its node does not settle is
+//! sent again alone, with the usual failover.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,30 +18,37 @@ use crate::{
     submit::{Submission, is_full},
 };
 
-/// Splits a batch, in order, into runs of transactions that can be forwarded together, and single other calls. Shed
-/// transactions do not end a run.
+/// Splits a batch, in order, into *runs*: transactions that can be forwarded together, or a single
+/// other call. Shed transactions do not end a run.
 pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<Vec<Call>> {
-    let joins = |call: &Call| {
+    let is_batchable = |call: &Call| {
         matches!(call.kind, Kind::Send(_) | Kind::Shed)
             && &*call.method == "eth_sendRawTransaction"
             && outbox::fits(call.id.as_deref(), &call.text)
             && is_allowed(call)
     };
-    let slot = |call: &Call| match &call.kind {
+    let nonce_slot = |call: &Call| match &call.kind {
         Kind::Send(sent) => Some((sent.sender, sent.nonce)),
         _ => None,
     };
-    // A run is sent again after a lost answer. Two copies of a transaction could then both take "already known" for their
-    // own success, and a transaction would be refused because of its own replacement.
-    let takes = |run: &[Call], call: &Call| {
-        let is_new =
-            || call.kind == Kind::Shed || run.iter().all(|other| slot(other) != slot(call));
-        run.len() < MAX_CALLS && joins(&run[0]) && joins(call) && is_new()
+
+    // A run has each sender's nonce only once, because it is sent again after a lost answer. Two
+    // copies of a transaction could then both take "already known" for their own success, and a
+    // transaction would be refused because of its own replacement.
+    let may_join = |run: &[Call], call: &Call| {
+        let has_new_slot = || {
+            call.kind == Kind::Shed
+                || run
+                    .iter()
+                    .all(|other| nonce_slot(other) != nonce_slot(call))
+        };
+        run.len() < MAX_CALLS && is_batchable(&run[0]) && is_batchable(call) && has_new_slot()
     };
+
     let mut runs: Vec<Vec<Call>> = Vec::new();
     for call in calls {
         match runs.last_mut() {
-            Some(run) if takes(run, &call) => run.push(call),
+            Some(run) if may_join(run, &call) => run.push(call),
             _ => runs.push(vec![call]),
         }
     }
@@ -50,48 +57,54 @@ pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<
 
 /// Sends a run of transactions, and returns their replies in order.
 pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Reply> {
+    // Wait until other nodes have the transactions that a failed node had accepted.
     relay.rescued().await;
-    let mut sending = Vec::new();
-    for share in shares(relay, run) {
-        sending.push(async move {
-            let (mut replies, full) = share.send(relay, seen).await;
-            for (place, reply) in &replies {
-                admission::settle(&run[*place], reply);
+
+    let mut sends = Vec::new();
+    for share in split_by_node(relay, run) {
+        sends.push(async move {
+            let (mut replies, refused_as_full) = share.send(relay, seen).await;
+            for (index, reply) in &replies {
+                admission::settle(&run[*index], reply);
             }
-            // Each is settled at once: after a refusal, the rest get no second call.
-            for (place, submission, relayed) in full {
+
+            // Settle each retry at once, so that after one refusal the rest get no second call.
+            for (index, submission, relayed) in refused_as_full {
                 let reply = submission.try_reserve(relayed, seen).await;
-                admission::settle(&run[place], &reply);
-                replies.push((place, reply));
+                admission::settle(&run[index], &reply);
+                replies.push((index, reply));
             }
             replies
         });
     }
-    let mut replies: Vec<_> = join_all(sending).await.into_iter().flatten().collect();
-    for (place, call) in run.iter().enumerate() {
+    let mut replies: Vec<_> = join_all(sends).await.into_iter().flatten().collect();
+
+    for (index, call) in run.iter().enumerate() {
         if call.kind == Kind::Shed {
-            replies.push((
-                place,
-                Reply::refused(call.id.as_deref(), &admission::full().into()),
-            ));
+            let refusal = Reply::refused(call.id.as_deref(), &admission::full().into());
+            replies.push((index, refusal));
         }
     }
-    replies.sort_unstable_by_key(|(place, _)| *place);
-    let addressed = |(place, reply): (usize, Reply)| reply.addressed_to(run[place].id.as_deref());
-    replies.into_iter().map(addressed).collect()
+
+    replies.sort_unstable_by_key(|(index, _)| *index);
+    replies
+        .into_iter()
+        .map(|(index, reply)| reply.addressed_to(run[index].id.as_deref()))
+        .collect()
 }
 
 /// The transactions of a run that go to one node.
-struct Share<'a> {
+struct NodeShare<'a> {
     /// `None` while no node can be called.
     node: Option<Arc<Node>>,
-    /// With their places in the run.
+    /// Each transaction with its index in the run.
     submissions: Vec<(usize, Submission<'a>)>,
 }
 
-fn shares<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<Share<'a>> {
-    let mut shares: Vec<Share<'a>> = Vec::new();
-    for (place, call) in run.iter().enumerate() {
+/// Groups the transactions of a run by the node that serves their sender.
+fn split_by_node<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<NodeShare<'a>> {
+    let mut shares: Vec<NodeShare<'a>> = Vec::new();
+    for (index, call) in run.iter().enumerate() {
         let Kind::Send(sent) = &call.kind else {
             continue;
         };
@@ -103,44 +116,54 @@ fn shares<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<Share<'a>> {
             sent,
             call.ticket.as_deref(),
         );
-        let address = node.as_ref().map(Arc::as_ptr);
-        let is_same = |share: &&mut Share<'a>| share.node.as_ref().map(Arc::as_ptr) == address;
-        match shares.iter_mut().find(is_same) {
-            Some(share) => share.submissions.push((place, submission)),
-            None => shares.push(Share {
+
+        let node_ptr = node.as_ref().map(Arc::as_ptr);
+        let has_same_node =
+            |share: &&mut NodeShare<'a>| share.node.as_ref().map(Arc::as_ptr) == node_ptr;
+        match shares.iter_mut().find(has_same_node) {
+            Some(share) => share.submissions.push((index, submission)),
+            None => shares.push(NodeShare {
                 node,
-                submissions: vec![(place, submission)],
+                submissions: vec![(index, submission)],
             }),
         }
     }
     shares
 }
 
-/// A transaction that found the pool full, with its place in the run and the node's refusal.
-type Unplaced<'a> = (usize, Submission<'a>, Relayed);
+/// A transaction that found the pool full, with its index in the run and the node's refusal.
+type RefusedAsFull<'a> = (usize, Submission<'a>, Relayed);
 
-impl<'a> Share<'a> {
+impl<'a> NodeShare<'a> {
+    /// Sends the transactions. Returns the final replies with their indexes in the run, and the
+    /// transactions that found the pool full.
     async fn send(
         self,
         relay: &Relay,
         seen: &HeadMark,
-    ) -> (Vec<(usize, Reply)>, Vec<Unplaced<'a>>) {
-        let (mut senders, mut calls) = (BTreeSet::new(), Vec::new());
+    ) -> (Vec<(usize, Reply)>, Vec<RefusedAsFull<'a>>) {
+        let mut senders = BTreeSet::new();
+        let mut calls = Vec::new();
         for (_, submission) in &self.submissions {
             senders.insert(submission.sent.sender);
             calls.push(submission.text.clone());
         }
-        let mut outcomes = match &self.node {
+
+        let outcomes = match &self.node {
             Some(node) => relay.forward(node, senders, calls, seen).await,
             None => Vec::new(),
-        }
-        .into_iter();
-        let (mut replies, mut open, mut full) = (Vec::new(), Vec::new(), Vec::new());
-        // Accepted transactions are recorded before any retry waits, so that they are resubmitted if their node fails meanwhile.
-        for (place, submission) in self.submissions {
+        };
+        let mut outcomes = outcomes.into_iter();
+
+        // Record the accepted transactions before any retry waits, so that they are resubmitted if
+        // their node fails meanwhile.
+        let mut replies = Vec::new();
+        let mut to_retry = Vec::new();
+        let mut refused_as_full = Vec::new();
+        for (index, submission) in self.submissions {
             match outcomes.next() {
                 Some(Ok(reply)) if is_send_left_to_others(&reply) => {
-                    open.push((place, submission, is_unconfirmed(&reply)));
+                    to_retry.push((index, submission, is_unconfirmed(&reply)));
                 }
                 Some(Ok(reply)) => {
                     let relayed = Relayed {
@@ -148,18 +171,22 @@ impl<'a> Share<'a> {
                         node: self.node.clone(),
                         may_have_arrived: false,
                     };
-                    match is_full(&relayed.reply) {
-                        true => full.push((place, submission, relayed)),
-                        false => replies.push((place, submission.settle(relayed).await)),
+                    if is_full(&relayed.reply) {
+                        refused_as_full.push((index, submission, relayed));
+                    } else {
+                        replies.push((index, submission.settle(relayed).await));
                     }
                 }
-                Some(Err(silence)) => open.push((place, submission, silence.may_have_arrived())),
-                None => open.push((place, submission, false)),
+                Some(Err(silence)) => {
+                    to_retry.push((index, submission, silence.may_have_arrived()));
+                }
+                None => to_retry.push((index, submission, false)),
             }
         }
-        for (place, submission, may_have_arrived) in open {
-            replies.push((place, submission.send(seen, may_have_arrived).await));
+
+        for (index, submission, may_have_arrived) in to_retry {
+            replies.push((index, submission.send(seen, may_have_arrived).await));
         }
-        (replies, full)
+        (replies, refused_as_full)
     }
 }

@@ -1,8 +1,8 @@
 //! The chain as subscriptions see it: its next head, and the header and logs of each block.
 //!
-//! While any client waits for blocks, one task asks the nodes for the next head. They answer once they have it (see
-//! [`axolotl_common::head_mark`]), so that one request at a time takes the place of a subscription at a node, and moves to
-//! another node when the first is silent or behind.
+//! While any client waits for blocks, one task long-polls the nodes for the next head: a node
+//! answers once it has that head (see [`axolotl_common::head_mark`]). One request at a time thus
+//! replaces a subscription at a node, and moves to another node when the first is silent or behind.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -28,14 +28,14 @@ use crate::{
     reply::{Reply, items, log_index, logs_bloom},
 };
 
-/// Cached headers: connections that keep up need only the newest.
-const KEPT_HEADERS: usize = 8;
-/// Time for a node to answer when it has the next head; after 500 ms it says that it has none.
+/// Size of the header cache. Connections that keep up need only the newest headers.
+const MAX_CACHED_HEADERS: usize = 8;
+/// Timeout of a poll for the next head. A node that has no new head says so after 500 ms.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause after a node that had no new head.
-const HEAD_PAUSE: Duration = Duration::from_millis(20);
-/// Time after which it is looked whether anybody still waits, while no node can be called.
-const NODE_WAIT: Duration = Duration::from_secs(1);
+/// Pause after a poll that brought no new head.
+const HEAD_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Longest wait for a callable node, after which the task checks whether any client still waits.
+const NODE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The header of a block.
 pub(crate) struct Header {
@@ -44,8 +44,8 @@ pub(crate) struct Header {
 }
 
 #[derive(Default)]
-struct Headers {
-    /// The head for which they hold.
+struct HeaderCache {
+    /// The head for which the cached headers are valid.
     head: HeadMark,
     by_height: BTreeMap<u64, Arc<OnceCell<Arc<Header>>>>,
 }
@@ -54,7 +54,7 @@ struct Headers {
 pub(crate) struct BlockReader {
     relay: Relay,
     memory: Arc<AnswerBudget>,
-    headers: Mutex<Headers>,
+    headers: Mutex<HeaderCache>,
     /// Whether a task follows the head.
     is_following: Mutex<bool>,
 }
@@ -69,46 +69,50 @@ impl BlockReader {
         })
     }
 
-    /// Returns the head as it grows, and sees to it that it does.
+    /// Returns a receiver of new heads, and starts the task that polls for them unless it runs.
     pub(crate) fn follow_head(self: &Arc<Self>) -> watch::Receiver<HeadMark> {
         let mut is_following = self.is_following.lock();
         let heads = self.relay.nodes.follow_shown();
         if !std::mem::replace(&mut *is_following, true) {
             let reader = Arc::clone(self);
-            tokio::spawn(async move { reader.ask_for_heads().await });
+            tokio::spawn(async move { reader.poll_heads().await });
         }
         heads
     }
 
-    /// Asks for the next head as long as somebody waits for it.
-    async fn ask_for_heads(&self) {
-        // Nodes that had no new head since the last one, which are passed over.
-        let mut in_vain = 0;
+    /// Polls the nodes for the next head as long as a client waits for it.
+    async fn poll_heads(&self) {
+        // Polls since the last new head. Each of them moves the next poll on to another node.
+        let mut failed_polls = 0;
+
         while self.is_head_wanted() {
             let shown = self.relay.nodes.shown();
-            let next = shown.of_next_block();
+            let next_head = shown.of_next_block();
             let nodes = self.relay.nodes.for_reads(&shown);
-            let Some(node) = nodes.get(in_vain % nodes.len().max(1)) else {
-                self.relay.nodes.wait_for_one(NODE_WAIT).await;
+            let Some(node) = nodes.get(failed_polls % nodes.len().max(1)) else {
+                self.relay.nodes.wait_for_one(NODE_WAIT_TIMEOUT).await;
                 continue;
             };
-            let ask = request("1", "eth_blockNumber", &json!([]));
-            let reply = timeout(HEAD_TIMEOUT, self.relay.call(node, &ask, &next)).await;
+
+            let poll = request("1", "eth_blockNumber", &json!([]));
+            let reply = timeout(HEAD_TIMEOUT, self.relay.call(node, &poll, &next_head)).await;
             let head = reply.ok().and_then(|reply| reply.ok()?.head);
             if let Some(head) = head {
                 self.relay.nodes.show(node, head);
             }
-            // One that does not count is no reason to ask again at once.
-            if head.is_some() && self.relay.nodes.shown().reaches(&next) {
-                in_vain = 0;
+
+            // Poll again at once only if the gateway has accepted the new head as credible.
+            if head.is_some() && self.relay.nodes.shown().reaches(&next_head) {
+                failed_polls = 0;
             } else {
-                in_vain += 1;
-                sleep(HEAD_PAUSE).await;
+                failed_polls += 1;
+                sleep(HEAD_RETRY_INTERVAL).await;
             }
         }
     }
 
-    /// Whether the task that asks for heads has to go on. If not, the next client that waits starts another one.
+    /// Returns whether the polling task has to continue. If not, the task is marked as stopped, so
+    /// that the next waiting client starts a new task.
     fn is_head_wanted(&self) -> bool {
         let mut is_following = self.is_following.lock();
         *is_following = self.relay.nodes.has_followers();
@@ -120,15 +124,18 @@ impl BlockReader {
         let cell = {
             let mut headers = self.headers.lock();
             let head = self.relay.nodes.shown();
-            if !head.extends(&std::mem::replace(&mut headers.head, head)) {
+            let previous_head = std::mem::replace(&mut headers.head, head);
+            if !head.extends(&previous_head) {
                 headers.by_height.clear();
             }
+
             let cell = Arc::clone(headers.by_height.entry(height).or_default());
-            if headers.by_height.len() > KEPT_HEADERS {
+            if headers.by_height.len() > MAX_CACHED_HEADERS {
                 headers.by_height.pop_first();
             }
             cell
         };
+
         let read = || async {
             let reply = self
                 .read("eth_getHeaderByNumber", json!(U64::from(height)))
@@ -143,7 +150,7 @@ impl BlockReader {
         cell.get_or_try_init(read).await.cloned()
     }
 
-    /// Appends the matching logs of a block whose index is above `after`.
+    /// Appends the matching logs of a block to `out`, skipping those up to the log index `after`.
     pub(crate) async fn logs(
         &self,
         query: &LogQuery,
@@ -154,11 +161,13 @@ impl BlockReader {
         if !query.may_match(&self.header(height).await?.bloom) {
             return Ok(());
         }
+
         let block = BlockParam::Number(height);
         let reply = self
             .read("eth_getLogs", query.to_json(Blocks::Range(block, block)))
             .await?;
         let answer = reply.collect(&self.memory).await?;
+
         for log in items(&answer).ok_or(EventError::Unavailable)?? {
             if after.is_none() || log_index(log) > after {
                 out.push(log)?;
@@ -168,14 +177,14 @@ impl BlockReader {
     }
 
     async fn read(&self, method: &str, param: Value) -> Result<Reply, EventError> {
-        let (call, shown) = (
-            request("1", method, &json!([param])),
-            self.relay.nodes.shown(),
-        );
+        let call = request("1", method, &json!([param]));
+        let shown = self.relay.nodes.shown();
+
         let reply = self.relay.relay(&call, &Route::Read, &shown).await;
-        match reply.status.is_success() {
-            true => Ok(reply.successful()?),
-            false => Err(EventError::Unavailable),
+        if reply.status.is_success() {
+            Ok(reply.successful()?)
+        } else {
+            Err(EventError::Unavailable)
         }
     }
 }

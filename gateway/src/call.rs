@@ -1,6 +1,7 @@
-//! What a client asks for: only some calls need more than to be passed on.
+//! Parses and classifies the calls of a client. Most calls only need to be forwarded.
 //!
-//! A body that cannot be read here is passed on as well: the node says what is wrong with it, as geth does.
+//! A body that cannot be parsed here is forwarded too, so that the node reports the error as geth
+//! does.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use serde_json::{Value, value::RawValue};
 
 use crate::ticket::Ticket;
 
-/// Most calls in a batch that is looked into, as at a node, which refuses larger ones.
+/// Most calls in a batch that the gateway parses. A node refuses larger batches.
 const MAX_BATCH: usize = 1_000;
 /// No method has more parameters.
 const MAX_PARAMS: usize = 8;
@@ -57,13 +58,13 @@ pub(crate) enum Kind {
     History,
     /// A read that depends on the pooled transactions of this account.
     OfAccount(Address),
-    /// The same, where the answer has its next nonce.
+    /// Like [`Self::OfAccount`], where the answer contains the account's next nonce.
     NextNonce(Address),
     /// A read of the whole pool.
     Pool,
     /// A lookup of a transaction that may be in one pool only.
     Transaction(B256),
-    /// No valid call.
+    /// A malformed call.
     Invalid(RpcError),
     /// `eth_getTransactionReceipt`.
     Receipt(B256),
@@ -99,7 +100,8 @@ pub(crate) struct Call {
 impl Call {
     /// Returns a call that the gateway makes in place of a client's.
     pub(crate) fn new(id: &str, method: &str, params: &Value) -> Self {
-        let (text, params) = (request(id, method, params), params.to_string());
+        let text = request(id, method, params);
+        let params = params.to_string();
         Self {
             text,
             id: Some(id.into()),
@@ -115,13 +117,12 @@ impl Call {
         let envelope::Call { id, content } = envelope::Call::read(raw);
         let (kind, method, params) = match content {
             Ok((method, params)) => {
-                let params = params.map(RawValue::get).filter(|text| *text != "null");
-                let params = params.unwrap_or("[]");
-                (
-                    Kind::of(&method, params).unwrap_or(Kind::Read),
-                    method.into(),
-                    params,
-                )
+                let params = params
+                    .map(RawValue::get)
+                    .filter(|text| *text != "null")
+                    .unwrap_or("[]");
+                let kind = Kind::of(&method, params).unwrap_or(Kind::Read);
+                (kind, method.into(), params)
             }
             Err(error) => (Kind::Invalid(error), Box::default(), "[]"),
         };
@@ -144,7 +145,10 @@ impl Call {
 
     /// Returns the account whose nonce the call reads, if it reads one.
     pub(crate) fn nonce_account(&self) -> Option<Address> {
-        matches!(routing(&self.method), Some(Routing::Nonce)).then(|| param(&self.params, 0))?
+        match routing(&self.method) {
+            Some(Routing::Nonce) => param(&self.params, 0),
+            _ => None,
+        }
     }
 
     /// Reads the parameters.
@@ -153,7 +157,8 @@ impl Call {
     }
 }
 
-/// Decodes one parameter. The others are only skipped, so that no tree of a client's values is built.
+/// Decodes one parameter. The others are only skipped, so that no JSON tree is built from a
+/// client's input.
 fn param<'a, T: Deserialize<'a>>(params: &'a str, index: usize) -> Option<T> {
     let Body::Batch(list) = envelope::parse(params.as_bytes(), MAX_PARAMS).ok()? else {
         return None;
@@ -162,22 +167,26 @@ fn param<'a, T: Deserialize<'a>>(params: &'a str, index: usize) -> Option<T> {
 }
 
 impl Kind {
-    /// Classifies a call; `None` when the parameters are wrong, which any node can explain.
+    /// Classifies a call. Returns `None` for invalid parameters, which any node can report.
     fn of(method: &str, params: &str) -> Option<Self> {
-        // Approvals spread by gossip. One node takes and shows them all, so that a client reads what it has written.
-        if method == "axolotl_approveChange"
-            || (method == "axolotl_status" && params.contains("true"))
-        {
-            return Some(Self::OfAccount(Address::ZERO));
-        }
         #[derive(Deserialize)]
         struct Unsigned {
             from: Address,
         }
+
+        // Approvals spread by gossip. Route their writes and reads to the same node, that of the
+        // zero address, so that a client reads what it has written.
+        let concerns_approvals = method == "axolotl_approveChange"
+            || (method == "axolotl_status" && params.contains("true"));
+        if concerns_approvals {
+            return Some(Self::OfAccount(Address::ZERO));
+        }
+
         let Some(routing) = routing(method) else {
-            // A node of a later release may have it.
+            // A node of a later release may know this method.
             return method.starts_with("eth_send").then_some(Self::Once);
         };
+
         let signed = |awaits_receipt| {
             let tx = TxEnvelope::decode_2718_exact(&param::<Data>(params, 0)?).ok()?;
             Some(Self::Signed {
@@ -185,21 +194,24 @@ impl Kind {
                 awaits_receipt,
             })
         };
-        let state = |block| match param::<&RawValue>(params, block).map(RawValue::get) {
+        let state_read = |block_index| match param::<&RawValue>(params, block_index)
+            .map(RawValue::get)
+        {
             None | Some("null" | "\"latest\"" | "\"pending\"" | "\"safe\"" | "\"finalized\"") => {
                 Self::Read
             }
             Some(_) => Self::History,
         };
+
         Some(match routing {
             Routing::Any if method == "eth_syncing" => Self::Syncing,
             Routing::Any => Self::Read,
-            Routing::State { block } => state(block),
+            Routing::State { block } => state_read(block),
             Routing::Replay => Self::History,
             Routing::AddressIndex => Self::ByAddress,
             Routing::Send => signed(false)?,
             Routing::SendAndWait => signed(true)?,
-            Routing::Nonce if param(params, 1) != Some("pending") => state(1),
+            Routing::Nonce if param(params, 1) != Some("pending") => state_read(1),
             Routing::Nonce => Self::NextNonce(param(params, 0)?),
             Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
             Routing::Fill => Self::NextNonce(param::<Unsigned>(params, 0)?.from),
@@ -214,7 +226,8 @@ impl Kind {
         })
     }
 
-    /// Recovers the sender of a [`Self::Signed`]. Any node can explain an invalid signature.
+    /// Recovers the sender of a [`Self::Signed`]. With an invalid signature the call becomes a
+    /// [`Self::Read`], because any node can report that error.
     pub(crate) fn recover_sender(&mut self) {
         if let Self::Signed { tx, awaits_receipt } = self {
             *self = match Sent::recover(tx) {
@@ -225,18 +238,18 @@ impl Kind {
         }
     }
 
-    /// Whether the call can be passed on together with others of its batch. `is_notified`: the client can subscribe.
+    /// Returns whether the call can be forwarded as it is, together with the rest of its batch.
     pub(crate) fn is_plain(
         &self,
         is_recent: impl Fn(&B256) -> bool,
         has_accounts: bool,
-        is_notified: bool,
+        can_subscribe: bool,
     ) -> bool {
         match self {
             Self::Read => true,
             Self::Receipt(hash) | Self::Transaction(hash) => !is_recent(hash),
             Self::Accounts => !has_accounts,
-            Self::Subscribe | Self::Unsubscribe => !is_notified,
+            Self::Subscribe | Self::Unsubscribe => !can_subscribe,
             _ => false,
         }
     }
@@ -267,7 +280,7 @@ pub(crate) fn request(id: &str, method: &str, params: &Value) -> Bytes {
 pub(crate) enum Calls {
     One(Box<Call>),
     Batch(Vec<Call>),
-    /// Only a node can say what is wrong.
+    /// A body that cannot be parsed. A node reports what is wrong with it.
     Unreadable,
 }
 
@@ -303,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_need_more_than_passing_on_are_seen() {
+    fn calls_are_classified_by_method_and_parameters() {
         // The transfer of the README, signed by the last development account.
         let raw = "0x02f874821e6180843b9aca0084b2d05e0082520894f39fd6e51aad88f6f4ce6ab8827279cfffb92266880de0b6b3a764000080c001a023a336962989dfee013c5b6955db2219c44096e69f6efc58a515c17de59e403fa01092af40f3f39661b42f00472afb3211626c8e779be0392c0b8be5cb3fdd3b28";
         let Kind::Send(sent) = kind("eth_sendRawTransaction", &format!("[\"{raw}\"]")) else {
@@ -353,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_taken_apart_only_where_they_can_be() {
+    fn a_body_is_split_into_calls_unless_it_is_malformed_or_too_long() {
         let count = |body: &str| match Calls::read(&Bytes::copy_from_slice(body.as_bytes())) {
             Calls::One(call) => (1, call.id.map(String::from)),
             Calls::Batch(calls) => (100 + calls.len(), None),

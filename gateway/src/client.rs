@@ -1,4 +1,5 @@
-//! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
+//! Single HTTP calls to nodes and the registry. The gateway is *pinned* to one genesis hash, and
+//! ignores the answers of nodes that have another.
 
 use std::{
     path::Path,
@@ -39,22 +40,24 @@ use crate::{
 
 /// Connections to one node that are kept open while nobody uses them.
 const MAX_IDLE_CONNECTIONS: usize = 64;
-/// Such a connection is closed before the node does it, which is after 30 s.
+/// The gateway closes an idle connection after this time, before the node would (30 s).
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time for one answer: a little more than a node gives a request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
-/// Replaces [`ANSWER_TIMEOUT`] for a follower, whose answer passes through at the speed of its line.
-/// The server's write timeout ends a slower transfer than this allows for.
+/// Replaces [`ANSWER_TIMEOUT`] for a follower, whose answer streams at the speed of the follower's
+/// connection. The server's write timeout ends any transfer that is too slow to finish in this
+/// time.
 const SYNC_ANSWER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-/// A node that does not answer within this is not called: together with the polling interval, a node that hangs is noticed after
-/// 1.5 s.
+/// A node that does not return its status within this time gets no calls. Together with the polling
+/// interval, a hung node is detected after 1.5 s.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// An answer to a call excuses a probe that times out within this time. The next probe starts at once, so the 1.5 s still hold.
+/// A probe's timeout is excused if the node has answered a call within this time. The next probe
+/// starts at once, so a hung node is still detected after 1.5 s.
 const ANSWER_TTL: Duration = Duration::from_millis(500);
-/// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
+/// Largest status response. A registry's has about 2 KB for each of up to 1,024 nodes.
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
-/// The parts of a node's status that count here. A node's minimal answer has no others.
+/// The fields of a node's status that the gateway uses. A node's minimal status has no others.
 #[derive(Deserialize)]
 struct NodeStatus {
     peer_id: String,
@@ -69,7 +72,7 @@ struct NodeStatus {
     oldest_block: Height,
     #[serde(default)]
     origin: Origin,
-    /// Earlier releases do not say it.
+    /// Nodes of earlier releases omit this field, and count as ready.
     #[serde(default = "yes")]
     ready: bool,
 }
@@ -79,7 +82,7 @@ fn yes() -> bool {
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct StatusResponse {
     result: NodeStatus,
 }
 
@@ -103,7 +106,8 @@ pub(crate) enum StatusError {
 }
 
 impl StatusError {
-    /// Returns the cause in terms of the gateway's settings. `token` names the one with the server's token.
+    /// Returns the cause in terms of the gateway's settings. `token` is the name of the setting for
+    /// the server's token file.
     pub(crate) fn explain(&self, token: &str) -> String {
         match self {
             Self::Unauthorized => format!("it requires a token; set {token} to a file with it"),
@@ -116,22 +120,26 @@ impl StatusError {
     }
 }
 
-/// Asks a node for its status, and how many batches of merged reads it executes at one time.
-async fn status(request: RequestBuilder) -> Result<(NodeStatus, usize), StatusError> {
+/// Asks a node for its status, and for its number of *lanes*: how many batches of merged reads it
+/// executes at one time.
+async fn fetch_status(request: RequestBuilder) -> Result<(NodeStatus, usize), StatusError> {
     let request = request.header(MERGED_HEADER, "1").timeout(STATUS_TIMEOUT);
     let response = request.header(PREFER_HEADER, MINIMAL).send().await?;
-    let lanes = response.headers().get(MERGED_HEADER);
-    let lanes: Option<usize> = lanes.and_then(|value| value.to_str().ok()?.parse().ok());
-    let answer: Answer = read_status(response).await?;
+
+    let lanes: Option<usize> = response
+        .headers()
+        .get(MERGED_HEADER)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let answer: StatusResponse = read_status(response).await?;
     Ok((answer.result, lanes.unwrap_or(0)))
 }
 
 /// Returns whether a node has just answered a call at this address.
-fn answers_at(node: &Node, address: &str) -> bool {
+fn has_just_answered(node: &Node, address: &str) -> bool {
     node.address().as_deref() == Some(address)
         && node
             .answered_at()
-            .is_some_and(|at| at.elapsed() < ANSWER_TTL)
+            .is_some_and(|answered_at| answered_at.elapsed() < ANSWER_TTL)
 }
 
 /// Returns the text of a batch.
@@ -140,7 +148,8 @@ pub(crate) fn batch_of(calls: &[Bytes]) -> Bytes {
     Bytes::from([b"[", &members[..], b"]"].concat())
 }
 
-/// Returns the outcome of each call of a batch, and the error code if the batch was refused as a whole.
+/// Returns the outcome of each call of a batch, and the error code if the batch was refused as a
+/// whole.
 pub(crate) async fn unbatch(
     outcome: Result<Reply, Silence>,
     calls: &[Bytes],
@@ -152,6 +161,8 @@ pub(crate) async fn unbatch(
     if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
         return (replies.into_iter().map(Ok).collect(), None);
     }
+
+    // The reply has no member for each call, so every call gets the failure of the whole batch.
     let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
     let code = reply.refusal().map(|refusal| refusal.code);
     (calls.iter().map(failed).collect(), code)
@@ -169,33 +180,33 @@ async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, Statu
 /// The registry's last node list with its entity tag. Earlier releases send no tag.
 pub(crate) type CachedList = Option<(HeaderValue, NodeList)>;
 
-/// What a node says of itself.
+/// The result of asking a node for its status.
 pub(crate) enum Probe {
-    /// It can be called at this address.
+    /// The node can be called at this address.
     Synced {
         address: String,
         head: HeadMark,
         is_ready: bool,
     },
-    /// Its status is late, but it answers calls.
+    /// The status request timed out, but the node answers calls.
     Busy,
-    /// It has this genesis, not the pinned one.
+    /// The node has this genesis hash, not the pinned one.
     OtherChain(Hash),
-    /// None of its addresses gave a status; this is the error of the last one.
+    /// None of the node's addresses gave a status. This is the error of the last address.
     Failed(StatusError),
-    /// It is syncing, or not the node that the registry means.
+    /// The node is syncing, or its peer ID is not the one that the registry lists.
     Unavailable,
 }
 
-/// What a request says about its calls.
+/// The kind of a request to a node, which determines its headers and its timeout.
 enum Purpose {
-    /// Nothing.
+    /// An ordinary request.
     Plain,
-    /// They are reads of several clients.
+    /// Reads of several clients in one batch.
     MergedReads,
-    /// They are of this client.
+    /// Calls on behalf of this client.
     ForClient(ClientPath),
-    /// It is a follower's request for blocks or state.
+    /// A follower's request for blocks or state.
     Sync,
 }
 
@@ -203,7 +214,7 @@ enum Purpose {
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
-    /// For the registry, which no node may stand in for.
+    /// A separate client for the registry, so that no node can impersonate the registry.
     registry: reqwest::Client,
     node_token: Option<TokenFile>,
     /// Set from disk, or by the first node that answers.
@@ -219,7 +230,7 @@ impl Client {
         node_token: Option<TokenFile>,
         genesis: Option<Hash>,
     ) -> reqwest::Result<Self> {
-        let client = |trust| {
+        let build_client = |trust| {
             http_client::trusting(trust)
                 .no_proxy()
                 .tcp_nodelay(true)
@@ -229,8 +240,8 @@ impl Client {
                 .build()
         };
         Ok(Self {
-            http: client(trust.clone())?,
-            registry: client(trust.for_registry())?,
+            http: build_client(trust.clone())?,
+            registry: build_client(trust.for_registry())?,
             node_token,
             genesis: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
@@ -277,7 +288,7 @@ impl Client {
         }
     }
 
-    /// Calls one node, which answers once it has reached `seen`.
+    /// Calls one node, which answers once its head has reached `seen`.
     pub(crate) fn call(
         &self,
         node: &Arc<Node>,
@@ -320,7 +331,8 @@ impl Client {
         purpose: Purpose,
     ) -> Result<Reply, Silence> {
         let address = node.address().ok_or(Silence::Lost)?;
-        let _calling = node.begin_call();
+        let _call_in_flight = node.begin_call();
+
         let mut request = self
             .post(&address, body.clone())
             .header(HEAD_HEADER, seen.to_string());
@@ -346,21 +358,24 @@ impl Client {
         let reply = tokio::select! {
             biased;
             reply = answer => reply.map_err(Arc::new)?,
-            // A node that hangs is noticed by the watch, and its calls go to others.
+            // The watch task detects a hung node. Give up then, so that the call can fail over.
             () = node.lost() => return Err(Silence::Lost),
         };
-        match reply.head.zip(self.genesis()) {
-            Some((head, genesis)) if !head.is_of_chain(&genesis) => Err(Silence::OtherChain),
-            _ => {
-                if reply.status.is_success() {
-                    *node.answered_at() = Some(Instant::now());
-                }
-                Ok(reply)
-            }
+
+        if let Some((head, genesis)) = reply.head.zip(self.genesis())
+            && !head.is_of_chain(&genesis)
+        {
+            return Err(Silence::OtherChain);
         }
+
+        if reply.status.is_success() {
+            *node.answered_at() = Some(Instant::now());
+        }
+        Ok(reply)
     }
 
-    /// As [`Self::call`] for calls with ids and small answers, in one request. Returns the outcome of each.
+    /// Sends calls that have IDs and small answers in one request, as [`Self::call`] does. Returns
+    /// the outcome of each call.
     pub(crate) async fn call_all(
         &self,
         node: &Arc<Node>,
@@ -370,11 +385,13 @@ impl Client {
     ) -> Vec<Result<Reply, Silence>> {
         if calls.len() > 1 {
             match unbatch(self.call(node, &batch_of(calls), seen, id).await, calls).await {
-                // A node with a lower limit on batches has executed nothing, and gets the calls one by one.
+                // The node has a lower limit on batches, and has executed nothing. Send it the
+                // calls one by one.
                 (_, Some(code)) if code == ErrorKind::InvalidRequest as i64 => {}
                 (outcomes, _) => return outcomes,
             }
         }
+
         let mut outcomes = Vec::with_capacity(calls.len());
         for call in calls {
             outcomes.push(self.call(node, call, seen, id).await);
@@ -402,10 +419,10 @@ impl Client {
         let mut outcome = Probe::Unavailable;
         for address in &node.place.urls {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
-            let (status, lanes) = match status(self.post(address, body)).await {
+            let (status, lanes) = match fetch_status(self.post(address, body)).await {
                 Ok(answer) => answer,
                 Err(StatusError::Http(error))
-                    if error.is_timeout() && answers_at(node, address) =>
+                    if error.is_timeout() && has_just_answered(node, address) =>
                 {
                     return Probe::Busy;
                 }
@@ -414,23 +431,33 @@ impl Client {
                     continue;
                 }
             };
-            // Its port belongs to another node now, or to this gateway.
-            let expected = node.place.peer_id.as_ref();
-            if expected.is_some_and(|peer_id| *peer_id != status.peer_id) {
+
+            // The port may have been taken over by another node, or by this gateway.
+            let expected_peer_id = node.place.peer_id.as_ref();
+            if expected_peer_id.is_some_and(|peer_id| *peer_id != status.peer_id) {
                 continue;
             }
-            let (Some(genesis), false) = (status.genesis_hash, status.syncing) else {
+
+            if status.syncing {
+                return Probe::Unavailable;
+            }
+            let Some(genesis) = status.genesis_hash else {
                 return Probe::Unavailable;
             };
-            if *self.genesis.get_or_init(|| genesis) != genesis {
+
+            // The first node that answers pins the chain, unless the hash was loaded from disk.
+            let pinned_genesis = *self.genesis.get_or_init(|| genesis);
+            if pinned_genesis != genesis {
                 return Probe::OtherChain(genesis);
             }
+
             if let Some(id) = status.chain_id {
                 self.chain_id.get_or_init(|| id);
                 self.is_development
                     .get_or_init(|| is_development_chain(Some(id), status.development_mode));
             }
             self.origin.get_or_init(|| status.origin);
+
             node.lanes.set_open(lanes);
             node.set_oldest(status.oldest_block, status.origin);
             return Probe::Synced {
@@ -442,32 +469,40 @@ impl Client {
         outcome
     }
 
-    /// Opens the feed of a node that can be called. It records the node's head, and ends unless the node stays ready.
+    /// Opens the status feed of a callable node. The feed records the node's head, and ends as soon
+    /// as the node is not ready.
     pub(crate) fn node_feed(&self, node: &Arc<Node>, ended: Arc<Notify>) -> Option<Feed> {
-        let (address, genesis) = (node.address()?, self.genesis()?);
+        let address = node.address()?;
+        let genesis = self.genesis()?;
+
         let body = request("1", "axolotl_status", &serde_json::json!([]));
         let request = self.post(&address, body).header(PREFER_HEADER, MINIMAL);
-        let sent = request
+        let response = request
             .header(ACCEPT, FEED_TYPE)
             .timeout(FEED_TIMEOUT)
             .send();
+
         let node = Arc::clone(node);
-        let take = move |line: &[u8]| {
+        let accept_line = move |line: &[u8]| {
             let Ok(status): Result<NodeStatus, _> = json::from_slice(line) else {
                 return false;
             };
-            let expected = node.place.peer_id.as_ref();
-            let holds = expected.is_none_or(|peer_id| *peer_id == status.peer_id)
-                && status.genesis_hash == Some(genesis)
-                && status.ready
-                && !status.syncing;
-            if holds {
+
+            let expected_peer_id = node.place.peer_id.as_ref();
+            let is_same_node = expected_peer_id.is_none_or(|peer_id| *peer_id == status.peer_id)
+                && status.genesis_hash == Some(genesis);
+            let is_usable = is_same_node && status.ready && !status.syncing;
+            if is_usable {
                 node.set_oldest(status.oldest_block, status.origin);
                 node.note_head(HeadMark::new(&genesis, status.epoch, status.height));
             }
-            holds
+            is_usable
         };
-        Some(Feed::open(async { sent.await.ok() }, take, ended))
+        Some(Feed::open(
+            async { response.await.ok() },
+            accept_line,
+            ended,
+        ))
     }
 
     /// Opens the feed of the registry, which ends when the list with this tag is outdated.
@@ -479,7 +514,9 @@ impl Client {
         ended: Arc<Notify>,
     ) -> Option<Feed> {
         let token = token_file.map(read_plain_token).transpose().ok()?;
-        let (http, urls) = (self.registry.clone(), urls.clone());
+        let http = self.registry.clone();
+        let urls = urls.clone();
+
         let request = move |url: &str| {
             let request = http
                 .get(format!("{url}/status"))
@@ -499,17 +536,19 @@ impl Client {
         Some(Feed::open(response, |_| false, ended))
     }
 
-    /// Asks one replica of the registry for its status. The next poll asks the next one if this fails: trying them all now
-    /// would delay the probes of nodes, which may have failed with the same machine.
+    /// Asks one replica of the registry for its status. After a failure, the next poll asks the
+    /// next replica. Trying all replicas at once would delay the probes of the nodes, which may
+    /// have failed with the same machine.
     pub(crate) async fn registry_status(
         &self,
         urls: &RegistryUrls,
         token_file: Option<&Path>,
         cached: &mut CachedList,
     ) -> Result<NodeList, StatusError> {
-        // Read each time: a registry that starts beside the gateway may not have made the file yet.
-        let token = token_file.map(read_plain_token);
-        let token = token.transpose()?;
+        // Read the token each time: a registry that starts alongside the gateway may not have
+        // created the file yet.
+        let token = token_file.map(read_plain_token).transpose()?;
+
         let request = |url: &str| {
             let request = self.registry.get(format!("{url}/status"));
             let mut request = request
@@ -523,8 +562,10 @@ impl Client {
                 None => request,
             }
         };
+
         let (url, response) = urls.send(Retry::Never, STATUS_TIMEOUT, request).await?;
-        let (url, status) = (url.to_string(), response.status());
+        let url = url.to_string();
+        let status = response.status();
         if status.is_server_error() {
             return Err(StatusError::Failed { url, status });
         }
@@ -533,6 +574,7 @@ impl Client {
         {
             return Ok(list.clone());
         }
+
         let tag = response.headers().get(ETAG).cloned();
         let list: NodeList = read_status(response).await?;
         *cached = tag.map(|tag| (tag, list.clone()));

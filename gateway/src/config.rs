@@ -201,13 +201,15 @@ pub struct GatewayArgs {
     pub log: String,
 }
 
-/// A Service sends connections to a pod for a moment after its SIGTERM. A `preStop` sleep would need Kubernetes 1.30.
+/// A Kubernetes Service keeps sending connections to a pod for a moment after the pod's SIGTERM.
+/// The alternative to this delay, a `preStop` sleep, would need Kubernetes 1.30.
 const POD_STOP_DELAY: Duration = Duration::from_secs(5);
 /// Load balancers take minutes at most to drop a target.
 const MAX_STOP_DELAY: Duration = Duration::from_hours(1);
 
 fn default_stop_delay(sources: &Sources) -> Duration {
-    // A gateway that was merely started inside a container is not what its Service sends to.
+    // Require PID 1: a gateway that was merely started inside some container is not the target of
+    // the pod's Service.
     let is_pod = process::id() == 1 && sources.variable("KUBERNETES_SERVICE_HOST").is_some();
     if is_pod {
         POD_STOP_DELAY
@@ -227,8 +229,8 @@ pub enum DevAccounts {
     Never,
 }
 
-/// Where the old chain's blocks are. It is never shown: the user, path or query of a URL may be a
-/// credential.
+/// Where the old chain's blocks are. The value is never printed, because the user, path or query of
+/// a URL may be a credential.
 #[derive(Clone)]
 pub enum HistoryUrl {
     /// A node of the old chain, or a gateway that serves its blocks.
@@ -248,8 +250,8 @@ impl HistoryUrl {
         directory.or_else(|| http_url::parse(text).map(Self::Node))
     }
 
-    /// Returns why a directory has no copy that can be served. That stops no process, since the
-    /// new chain's clients must not depend on it.
+    /// Returns a warning if the directory has no copy that can be served. This is not fatal,
+    /// because the new chain's clients must not depend on the copy.
     pub fn warning(&self) -> Option<String> {
         let Self::Directory(directory) = self else {
             return None;
@@ -286,7 +288,7 @@ pub struct Config {
     pub(crate) rpc_cors: Origins,
     pub(crate) access: RpcAccess,
     pub(crate) node_token: Option<TokenFile>,
-    /// Read at each use: the registry may create it later.
+    /// The file is read at each use, because the registry may create it later.
     pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) receipt_delay: Duration,
     pub(crate) waits_for_finality: bool,
@@ -300,7 +302,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the warning of a gateway that passes a private chain on without a token.
+    /// Returns a warning if the gateway exposes a private chain without requiring a token.
     pub(crate) fn republishing(&self) -> Option<Republishing> {
         let nodes = Vec::from_iter(self.nodes.iter().filter_map(|url| http_url::parse(url)));
         let exposure = Exposure {
@@ -314,11 +316,14 @@ impl Config {
     }
 }
 
-/// Reads the nodes' token file, and checks that the gateway can work with the token that it would send.
-fn node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
+/// Reads the nodes' token file, and checks that the token which the gateway would send allows the
+/// methods that it needs.
+fn load_node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
     let file = faults.load("RPC_TOKEN_FILE", Some(path), TokenFile::open)?;
     let grant = file.grant(file.outgoing()?.reveal())?;
-    if !(grant.allows("eth_") && grant.allows("axolotl_status")) {
+
+    let allows_needed_methods = grant.allows("eth_") && grant.allows("axolotl_status");
+    if !allows_needed_methods {
         let why = "the gateway needs eth_ and axolotl_status; add a line `gateway SECRET *`";
         faults.invalid("RPC_TOKEN_FILE", path.display(), why);
     }
@@ -339,15 +344,16 @@ impl Service for GatewayArgs {
     }
 
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
-        let default = DEFAULT_REGISTRY_URL
+        let default_registry = DEFAULT_REGISTRY_URL
             .parse()
             .ok()
             .filter(|_| self.nodes.is_empty());
 
-        // The check of the settings warns of the other entries. One mistyped node must not stop a gateway that has more.
+        // Drop invalid URLs, of which the check of the settings warns. One mistyped node must not
+        // stop a gateway that has other nodes.
         let mut nodes = self.nodes;
         nodes.retain(|url| http_url::parse(url).is_some());
-        let registry = self.registry_url.or(default);
+        let registry = self.registry_url.or(default_registry);
         if nodes.is_empty() && registry.is_none() {
             faults.add(
                 "GATEWAY_NODES: expected URLs such as http://10.0.0.1:8545, separated by commas",
@@ -366,12 +372,12 @@ impl Service for GatewayArgs {
             );
         }
 
-        let expected = ExpectedClaims {
+        let expected_claims = ExpectedClaims {
             issuer: self.jwt_issuer,
             audience: self.jwt_audience,
         };
         let key_file = self.jwt_public_key_file.as_deref();
-        if expected.is_any_set() && key_file.is_none() {
+        if expected_claims.is_any_set() && key_file.is_none() {
             faults.add("JWT_ISSUER and JWT_AUDIENCE need GATEWAY_JWT_PUBLIC_KEY_FILE");
         }
 
@@ -392,12 +398,14 @@ impl Service for GatewayArgs {
                 token: faults.load("GATEWAY_TOKEN_FILE", self.token.as_deref(), TokenFile::open),
                 jwt: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
                 issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
-                    JwtIssuer::open(file, expected)
+                    JwtIssuer::open(file, expected_claims)
                 }),
                 methods: self.methods,
                 refusals: Refusals::default(),
             },
-            node_token: self.node_token.and_then(|path| node_token(&path, faults)),
+            node_token: self
+                .node_token
+                .and_then(|path| load_node_token(&path, faults)),
             read_token_file: self.read_token_file,
             receipt_delay: self.receipt_delay,
             waits_for_finality: self.wait_for_finality,

@@ -1,5 +1,5 @@
-//! The ten accounts of a development chain, for tools that expect the node to sign: Remix, Hardhat, ape. Everybody has
-//! their keys, so nothing is protected by keeping them from callers.
+//! The ten accounts of a development chain, for tools that expect the node to sign: Remix, Hardhat,
+//! ape. Their keys are public, so restricting who may sign with them would protect nothing.
 
 use std::{
     collections::VecDeque,
@@ -30,27 +30,29 @@ use crate::{
 
 /// The phrase from which development tools derive their accounts.
 const MNEMONIC: &str = "test test test test test test test test test test test junk";
-/// The account that pays for the faucet. The last one signed the first transfer of the README.
+/// Index of the account that pays for the faucet. It is not the last account, which signed the
+/// README's first transfer.
 const FAUCET_ACCOUNT: usize = 8;
-/// What the faucet gives, wei: 10 ether.
+/// What one call of the faucet pays: 10 ether.
 const FAUCET_WEI: u64 = 10_000_000_000_000_000_000;
-/// Calls of the faucet within [`FAUCET_TIME`]: its account has 10,000 ether.
+/// Most calls of the faucet within [`FAUCET_WINDOW`]. Its account has only 10,000 ether.
 const FAUCET_CALLS: usize = 30;
-/// Time in which so many calls are answered.
-const FAUCET_TIME: Duration = Duration::from_secs(60);
+/// The sliding window of the faucet's rate limit.
+const FAUCET_WINDOW: Duration = Duration::from_secs(60);
 
-/// An account that signs one transaction after the other: each has the next nonce.
+/// A development account.
 #[derive(Debug)]
 struct Account {
     signer: PrivateKeySigner,
-    turn: tokio::sync::Mutex<()>,
+    /// Held while a transaction is completed and sent, so that each one gets the next nonce.
+    send_lock: tokio::sync::Mutex<()>,
 }
 
-/// The accounts, derived when one is used first.
+/// The development accounts, which are derived on first use.
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
     accounts: OnceLock<Vec<Account>>,
-    given: Mutex<VecDeque<Instant>>,
+    faucet_call_times: Mutex<VecDeque<Instant>>,
 }
 
 impl Accounts {
@@ -58,15 +60,17 @@ impl Accounts {
         self.accounts.get_or_init(|| {
             let account = |index| Account {
                 signer: MnemonicBuilder::from_phrase_nth(MNEMONIC, index),
-                turn: tokio::sync::Mutex::default(),
+                send_lock: tokio::sync::Mutex::default(),
             };
             (0..DEV_ACCOUNTS.len() as u32).map(account).collect()
         })
     }
 
     fn get(&self, address: &Address) -> Result<&Account, Refused> {
-        let mut all = self.all().iter();
-        let account = all.find(|account| account.signer.address() == *address);
+        let account = self
+            .all()
+            .iter()
+            .find(|account| account.signer.address() == *address);
         account.ok_or_else(|| {
             let text =
                 format!("unknown account {address}: this gateway signs for eth_accounts only");
@@ -74,15 +78,16 @@ impl Accounts {
         })
     }
 
-    /// Counts a call of the faucet; `false` when there were too many.
+    /// Counts a call of the faucet. Returns `false` if the rate limit is reached.
     fn may_give(&self, now: Instant) -> bool {
-        let mut given = self.given.lock();
-        given.retain(|at| now.saturating_duration_since(*at) < FAUCET_TIME);
-        let may = given.len() < FAUCET_CALLS;
-        if may {
-            given.push_back(now);
+        let mut call_times = self.faucet_call_times.lock();
+        call_times.retain(|called_at| now.saturating_duration_since(*called_at) < FAUCET_WINDOW);
+
+        let is_below_limit = call_times.len() < FAUCET_CALLS;
+        if is_below_limit {
+            call_times.push_back(now);
         }
-        may
+        is_below_limit
     }
 }
 
@@ -111,6 +116,7 @@ impl Signer<'_> {
                 Err(error) => Reply::refused(id, &Refused::invalid(error)),
             };
         }
+
         match self.sign(call).await {
             Ok(result) => Reply::result(id, &result),
             Err(refused) => Reply::refused(id, &refused),
@@ -126,11 +132,12 @@ impl Signer<'_> {
                 signature(account.signer.sign_message_sync(&message))
             }
             "personal_sign" => {
-                // These accounts have no password, so one in third place is ignored.
-                let with_password = call.params::<(Bytes, Address, Option<String>)>();
-                let read = with_password.map(|(message, address, _)| (message, address));
-                let (message, address) =
-                    read.or_else(|_| call.params()).map_err(Refused::invalid)?;
+                // These accounts have no password, so a password as third parameter is ignored.
+                let (message, address) = call
+                    .params::<(Bytes, Address, Option<String>)>()
+                    .map(|(message, address, _password)| (message, address))
+                    .or_else(|_| call.params())
+                    .map_err(Refused::invalid)?;
                 let account = self.accounts.get(&address)?;
                 signature(account.signer.sign_message_sync(&message))
             }
@@ -147,8 +154,12 @@ impl Signer<'_> {
                 Ok(json!({ "raw": Bytes::from(tx.encoded_2718()), "tx": tx }))
             }
             _ => {
-                let all = self.accounts.all().iter();
-                Ok(all.map(|account| json!(account.signer.address())).collect())
+                // Any other method, such as `eth_accounts`, lists the accounts.
+                let accounts = self.accounts.all();
+                Ok(accounts
+                    .iter()
+                    .map(|account| json!(account.signer.address()))
+                    .collect())
             }
         }
     }
@@ -164,8 +175,9 @@ impl Signer<'_> {
             Ok(account) => account,
             Err(refused) => return Reply::refused(id, &refused),
         };
-        // Two calls at once must not get one nonce.
-        let turn = account.turn.lock().await;
+
+        // Two concurrent calls must not get the same nonce.
+        let send_guard = account.send_lock.lock().await;
         let signed = self.complete(transaction).await;
         let signed = signed.and_then(|(_, transaction)| sign_transaction(account, transaction));
         let raw = match signed {
@@ -178,6 +190,7 @@ impl Signer<'_> {
                 &Refused::failed("the signed transaction cannot be read"),
             );
         };
+
         let text = request(
             id.unwrap_or("null"),
             "eth_sendRawTransaction",
@@ -185,7 +198,7 @@ impl Signer<'_> {
         );
         let submission = Submission::new(self.relay, id, &text, &sent, ticket);
         let mut reply = submission.send(&self.relay.nodes.shown(), false).await;
-        drop(turn);
+        drop(send_guard);
 
         if let Some(finality) = self.finality {
             finality
@@ -203,19 +216,22 @@ impl Signer<'_> {
         let from = transaction
             .from
             .ok_or_else(|| Refused::invalid("`from` is missing"))?;
-        let kind = check(&transaction, self.relay.client.chain_id()).map_err(Refused::failed)?;
-        transaction.transaction_type = Some(kind.into());
+        let tx_type = check(&transaction, self.relay.client.chain_id()).map_err(Refused::failed)?;
+        transaction.transaction_type = Some(tx_type.into());
         transaction.chain_id = Some(self.relay.client.chain_id());
-        self.add_fees(&mut transaction, kind).await?;
+        self.add_fees(&mut transaction, tx_type).await?;
+
         if transaction.gas.is_none() {
             let gas = self
-                .number("eth_estimateGas", &json!([transaction]))
+                .ask_number("eth_estimateGas", &json!([transaction]))
                 .await?;
             transaction.gas = Some(gas.saturating_to());
         }
+
         if transaction.nonce.is_none() {
             let params = json!([from, "pending"]);
-            let (method, route) = ("eth_getTransactionCount", Route::NextNonce(from));
+            let method = "eth_getTransactionCount";
+            let route = Route::NextNonce(from);
             let nonce = self
                 .relay
                 .ask_at(method, &params, &route, &self.relay.nodes.shown())
@@ -223,50 +239,55 @@ impl Signer<'_> {
             let nonce: U256 = serde_json::from_value(nonce?).map_err(Refused::failed)?;
             transaction.nonce = Some(nonce.saturating_to());
         }
+
         transaction.to = transaction.to.or(Some(TxKind::Create));
         Ok((from, transaction))
     }
 
-    /// Adds the fees that a transaction of this type lacks; those that it has stay.
+    /// Fills in the missing fee fields of a transaction of this type, and keeps those that are set.
     async fn add_fees(
         &self,
         transaction: &mut TransactionRequest,
-        kind: TxType,
+        tx_type: TxType,
     ) -> Result<(), Refused> {
         let suggested = async |method: &'static str| -> Result<u128, Refused> {
-            Ok(self.number(method, &json!([])).await?.saturating_to())
+            Ok(self.ask_number(method, &json!([])).await?.saturating_to())
         };
-        if matches!(kind, TxType::Legacy | TxType::Eip2930) {
+
+        if matches!(tx_type, TxType::Legacy | TxType::Eip2930) {
             if transaction.gas_price.is_none() {
                 transaction.gas_price = Some(suggested("eth_gasPrice").await?);
             }
             return Ok(());
         }
-        let cap = transaction.max_fee_per_gas;
+
+        let fee_cap = transaction.max_fee_per_gas;
         let tip = match transaction.max_priority_fee_per_gas {
             Some(tip) => tip,
             None => suggested("eth_maxPriorityFeePerGas")
                 .await?
-                .min(cap.unwrap_or(u128::MAX)),
+                .min(fee_cap.unwrap_or(u128::MAX)),
         };
         transaction.max_priority_fee_per_gas = Some(tip);
-        if cap.is_none() {
-            // The base fee may double meanwhile.
+
+        if fee_cap.is_none() {
+            // Leave room for the base fee to double before the transaction is mined.
             let price = suggested("eth_gasPrice").await?;
             transaction.max_fee_per_gas = Some(price.saturating_mul(2).saturating_add(tip));
         }
         Ok(())
     }
 
-    async fn number(&self, method: &str, params: &Value) -> Result<U256, Refused> {
+    async fn ask_number(&self, method: &str, params: &Value) -> Result<U256, Refused> {
         let answer = self.relay.ask(method, params).await?;
         serde_json::from_value(answer).map_err(Refused::failed)
     }
 
-    /// `POST /faucet`: gives an account ether of a development account. Returns the hash of the transaction.
+    /// Serves `POST /faucet`: sends ether from a development account to `address`. Returns the hash
+    /// of the transaction.
     ///
     /// # Errors
-    /// Status and message.
+    /// The HTTP status and the message, if the rate limit is reached or the transfer fails.
     pub(crate) async fn give(&self, address: Address) -> Result<Value, (u16, String)> {
         if !self.accounts.may_give(Instant::now()) {
             let text = format!(
@@ -274,12 +295,14 @@ impl Signer<'_> {
             );
             return Err((429, text));
         }
+
         let payer = &self.accounts.all()[FAUCET_ACCOUNT];
         let transaction = TransactionRequest::default()
             .from(payer.signer.address())
             .to(address)
             .value(U256::from(FAUCET_WEI));
         let reply = self.send_transaction(Some("1"), transaction, None).await;
+
         match (reply.value(), reply.refusal()) {
             (Some(hash), _) => Ok(json!({ "hash": hash, "wei": FAUCET_WEI.to_string() })),
             (None, refusal) => {
@@ -301,6 +324,7 @@ fn sign_transaction(account: &Account, request: TransactionRequest) -> Result<Tx
         let signed = transaction.into_signed(signature.map_err(Refused::failed)?);
         Ok(signed.into())
     }
+
     let signer = &account.signer;
     match type_of(&request).map_err(Refused::failed)? {
         TxType::Legacy => envelope(signer, request.build_legacy().map_err(Refused::invalid)?),
@@ -333,16 +357,16 @@ mod tests {
     }
 
     #[test]
-    fn the_faucet_is_bounded() {
+    fn the_faucet_is_rate_limited() {
         let accounts = Accounts::default();
         let start = Instant::now();
         assert!((0..FAUCET_CALLS).all(|_| accounts.may_give(start)));
         assert!(!accounts.may_give(start));
-        assert!(accounts.may_give(start + FAUCET_TIME));
+        assert!(accounts.may_give(start + FAUCET_WINDOW));
     }
 
     #[test]
-    fn transactions_are_signed_in_the_form_that_their_fees_say() {
+    fn the_fee_fields_determine_the_type_of_a_signed_transaction() {
         let accounts = Accounts::default();
         let account = &accounts.all()[0];
         let request = TransactionRequest {

@@ -38,7 +38,7 @@ use crate::{
     call::{Call, Calls, Kind},
     client::Client,
     config::{DevAccounts, HistoryConfig, HistoryUrl},
-    gateway::{Caller, Gateway, Parts},
+    gateway::{Caller, Gateway, GatewayParts},
     history::{History, OldEndpoints, monitor},
     local::LocalNode,
     metrics::EmbeddedMetrics,
@@ -72,17 +72,17 @@ pub struct EmbeddedConfig {
     pub waits_for_finality: bool,
     /// The node of the old chain, if the operator has named one.
     pub history_url: Option<HistoryUrl>,
-    /// Whose certificates count for that node, beside the system's.
+    /// The CAs that are trusted for the old node, in addition to the system's.
     pub trust: Trust,
     /// The proxy on the way to the old node.
     pub outbound: Outbound,
-    /// The upstreams, which are asked for old history if there is no such node.
+    /// The upstreams, which are asked for old history if `history_url` is not set.
     pub upstreams: OldEndpoints,
     /// Largest answer with old history, in bytes.
     pub max_answer_bytes: usize,
-    /// Most logs in such an answer.
+    /// Most logs in an answer with old history.
     pub max_logs: usize,
-    /// The end of the follower's certificate.
+    /// When the follower's certificate expires.
     pub certificate: Expiry,
     /// The gauges that show the warnings.
     pub metrics: EmbeddedMetrics,
@@ -98,7 +98,7 @@ pub struct EmbeddedRequest<'a> {
     pub client: ClientPath,
     /// The rights of the client's token.
     pub grant: &'a Grant,
-    /// The node, which takes each call for one of this client.
+    /// The follower's node, which attributes each call that it gets to this client.
     pub node: Arc<dyn LocalNode>,
 }
 
@@ -126,7 +126,7 @@ impl Embedded {
         let history = old_history(&config, &connections)?;
         let gateway = Gateway::assemble(
             relay,
-            Parts {
+            GatewayParts {
                 // The follower's own status has this warning.
                 republishing: None,
                 origins: config.origins,
@@ -139,7 +139,8 @@ impl Embedded {
             },
         );
 
-        // An upstream is no frozen node, and most have no old history: that is no fault to report.
+        // Monitor the old history only if `HISTORY_URL` names its source. An upstream is not a
+        // frozen node, and most upstreams have no old history, which is not a fault.
         let monitored = config.history_url.and(gateway.history.clone());
         let relay = gateway.relay.clone();
         tokio::spawn(report_warnings(relay, monitored, config.certificate));
@@ -158,15 +159,18 @@ impl Embedded {
 
         let mut calls = Calls::read(request.body);
         for call in calls.as_mut_slice() {
-            if self.is_state_of_node(call) {
+            if self.is_about_node_state(call) {
                 call.kind = Kind::Once;
             }
         }
 
-        let listed = &*calls.as_mut_slice();
-        if !listed.iter().any(|call| self.needs_gateway(call, &caller)) {
+        let parsed_calls = &*calls.as_mut_slice();
+        if !parsed_calls
+            .iter()
+            .any(|call| self.needs_gateway(call, &caller))
+        {
             if caller.may_cache_nonces {
-                self.gateway.receipts.note_nonce_reads(listed);
+                self.gateway.receipts.note_nonce_reads(parsed_calls);
             }
             return None;
         }
@@ -183,7 +187,7 @@ impl Embedded {
 
     /// Returns whether a call is about a subscription or filter that the node keeps. The gateway
     /// keeps the filters only where they may have to reach below the origin.
-    fn is_state_of_node(&self, call: &Call) -> bool {
+    fn is_about_node_state(&self, call: &Call) -> bool {
         match call.kind {
             Kind::Subscribe | Kind::Unsubscribe => true,
             Kind::Filter(_) => self.gateway.history.is_none(),
@@ -203,25 +207,25 @@ impl Embedded {
     }
 }
 
-/// Returns whether the sender of these headers may cache nonces. A gateway holds receipts back
-/// itself, and only from those of its clients that need it.
+/// Returns whether the sender of these headers may cache nonces. Another gateway does not count: it
+/// holds receipts back itself, and only from those of its clients that need the delay.
 fn may_cache_nonces(headers: &HeaderMap) -> bool {
-    // An ethers script may carry the head too, and names no user agent. But it accepts gzip.
+    // An ethers script may also send the head header and no user agent, but it accepts gzip.
     let is_gateway = headers.contains_key(HEAD_HEADER)
         && !headers.contains_key(USER_AGENT)
         && !headers.contains_key(ACCEPT_ENCODING);
     !is_gateway && nonce_cache::may_cache(headers)
 }
 
-/// Enters the local node as the only one, and as ready for good.
+/// Registers the local node as the only node, and marks it as permanently ready.
 fn add_local_node(relay: &Relay) {
-    let place = NodeEndpoints {
+    let endpoints = NodeEndpoints {
         name: LOCAL.to_owned(),
         urls: Vec::new(),
         peer_id: None,
         is_observer: false,
     };
-    relay.nodes.follow(std::iter::once(place));
+    relay.nodes.follow(std::iter::once(endpoints));
 
     for node in relay.nodes.all().iter() {
         node.set_ready(true);
@@ -229,7 +233,8 @@ fn add_local_node(relay: &Relay) {
     }
 }
 
-/// Returns the source of the blocks below the origin, unless there are none and none is named.
+/// Returns the source of the blocks below the origin: `HISTORY_URL` if it is set, or else the
+/// upstreams. Returns `None` if it is not set and the chain begins at block 0.
 fn old_history(
     config: &EmbeddedConfig,
     connections: &Arc<Connections>,
@@ -239,13 +244,13 @@ fn old_history(
     let max_logs = config.max_logs;
 
     if let Some(url) = config.history_url.clone() {
-        let named = HistoryConfig {
+        let history_config = HistoryConfig {
             outbound: config.outbound.clone(),
             url,
             max_answer_bytes,
             max_logs,
         };
-        return History::new(&named, config.trust.clone(), connections).map(Some);
+        return History::new(&history_config, config.trust.clone(), connections).map(Some);
     }
 
     let upstreams = Arc::clone(&config.upstreams);
@@ -255,17 +260,17 @@ fn old_history(
 
 /// Logs and counts the warnings about the old node and the certificate.
 async fn report_warnings(relay: Relay, history: Option<Arc<History>>, certificate: Expiry) {
-    let of_history = history.map(|history| monitor::spawn(history, relay.clone()));
+    let history_warnings = history.map(|history| monitor::spawn(history, relay.clone()));
     let mut log = WarningLog::new();
 
     loop {
         let due = certificate.due(SystemTime::now());
-        let mut found = Vec::from_iter(due.map(Warning::of_certificate));
-        if let Some(of_history) = &of_history {
-            found.extend_from_slice(&of_history.borrow());
+        let mut current = Vec::from_iter(due.map(Warning::of_certificate));
+        if let Some(history_warnings) = &history_warnings {
+            current.extend_from_slice(&history_warnings.borrow());
         }
 
-        let warnings = log.update(found);
+        let warnings = log.update(current);
         relay.metrics.warnings.set(warnings.len() as u64);
         sleep(WARNING_INTERVAL).await;
     }

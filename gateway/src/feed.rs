@@ -1,7 +1,9 @@
-//! A response that a server keeps open in place of being polled: it sends a line every 400 ms, which is empty unless there is news.
+//! A feed is a response that a server keeps open instead of being polled. The server sends a line
+//! every 400 ms, which is empty unless there is news.
 //!
-//! A feed only ever says that all is as it was. Whatever else happens ends it, and the polls that resume decide. So they also serve
-//! earlier releases, and proxies that buffer responses.
+//! A feed only confirms that the server's condition is unchanged. Any other event ends the feed,
+//! and polling resumes to find out what happened. Polling thus also covers servers of earlier
+//! releases, and proxies that buffer responses.
 
 use std::{
     sync::{
@@ -19,37 +21,42 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) const FEED_TYPE: &str = "application/x-ndjson";
 /// Longest time for a whole feed; servers end theirs after a minute.
 pub(crate) const FEED_TIMEOUT: Duration = Duration::from_secs(120);
-/// Longest wait for a line. It is the interval of polls, so a server that hangs is noticed as soon as by those.
+/// Longest wait for a line. It equals the polling interval, so a feed detects a hung server as
+/// quickly as polling does.
 const LINE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shortest time between two attempts to open a feed.
 const OPEN_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest line, bytes: a node's minimal status has about 300.
+/// Longest line. A node's minimal status has about 300 bytes.
 const MAX_LINE_BYTES: usize = 4 << 10;
 
 /// The feed of one server; dropping it closes the connection.
 pub(crate) struct Feed {
-    opened: Instant,
+    opened_at: Instant,
     is_live: Arc<AtomicBool>,
     task: AbortOnDropHandle<()>,
 }
 
 impl Feed {
-    /// Reads a feed until `take` refuses a line that is not empty. `ended` is notified if the feed was live.
+    /// Reads a feed until `accept_line` returns `false` for a non-empty line. When the feed ends,
+    /// `ended` is notified if the feed had been live.
     pub(crate) fn open(
         response: impl Future<Output = Option<Response>> + Send + 'static,
-        take: impl FnMut(&[u8]) -> bool + Send + 'static,
+        accept_line: impl FnMut(&[u8]) -> bool + Send + 'static,
         ended: Arc<Notify>,
     ) -> Self {
         let is_live = Arc::<AtomicBool>::default();
-        let shared = Arc::clone(&is_live);
+        let task_is_live = Arc::clone(&is_live);
         let task = tokio::spawn(async move {
-            read(response, take, &shared).await;
-            if shared.swap(false, Ordering::Relaxed) {
+            read(response, accept_line, &task_is_live).await;
+
+            let was_live = task_is_live.swap(false, Ordering::Relaxed);
+            if was_live {
                 ended.notify_one();
             }
         });
+
         Self {
-            opened: Instant::now(),
+            opened_at: Instant::now(),
             is_live,
             task: AbortOnDropHandle::new(task),
         }
@@ -62,24 +69,27 @@ impl Feed {
 
     /// Returns whether the next feed of this server may be opened.
     pub(crate) fn is_spent(&self) -> bool {
-        self.task.is_finished() && self.opened.elapsed() >= OPEN_INTERVAL
+        self.task.is_finished() && self.opened_at.elapsed() >= OPEN_INTERVAL
     }
 }
 
+/// Reads lines until the feed ends. The result is always `None`, and exists for the `?` operator.
 async fn read(
     response: impl Future<Output = Option<Response>>,
-    mut take: impl FnMut(&[u8]) -> bool,
+    mut accept_line: impl FnMut(&[u8]) -> bool,
     is_live: &AtomicBool,
 ) -> Option<()> {
     let mut response = timeout(OPEN_INTERVAL, response).await.ok()??;
     if response.headers().get(CONTENT_TYPE)? != FEED_TYPE {
         return None;
     }
+
     let mut unread = Vec::new();
     loop {
-        let line = timeout(LINE_TIMEOUT, next_line(&mut response, &mut unread));
-        let line = line.await.ok()??;
-        if !line.is_empty() && !take(&line) {
+        let line = timeout(LINE_TIMEOUT, next_line(&mut response, &mut unread))
+            .await
+            .ok()??;
+        if !line.is_empty() && !accept_line(&line) {
             return None;
         }
         is_live.store(true, Ordering::Relaxed);

@@ -15,11 +15,11 @@ use crate::{
     reply::{Reply, quantity},
 };
 
-/// Longest wait, which outlasts the recovery of a quorum. The client then gets its hash all the
-/// same: the transaction is accepted, and an error would make the client pay twice.
+/// Longest wait, which outlasts the recovery of a quorum. After it, the client still gets the hash:
+/// the transaction is accepted, and an error would make the client pay twice.
 const MAX_WAIT: Duration = Duration::from_secs(30);
-/// The reasons of `txpool_waiting` that end without anybody's help.
-const PASSING_REASONS: [&str; 2] = ["next_in_line", "slow_execution"];
+/// The reasons of `txpool_waiting` that resolve by themselves.
+const TRANSIENT_REASONS: [&str; 2] = ["next_in_line", "slow_execution"];
 
 /// Waits for accepted transactions.
 pub(crate) struct FinalityWait {
@@ -31,7 +31,7 @@ impl FinalityWait {
         Self { blocks }
     }
 
-    /// Waits for each send whose reply accepts it, and gives that reply the head that has it.
+    /// Waits for each accepted transaction, and then stamps its reply with the newest head.
     pub(crate) async fn hold_back(&self, relay: &Relay, sends: Vec<(&Sent, &mut Reply)>) {
         let deadline = Instant::now() + MAX_WAIT;
 
@@ -45,14 +45,14 @@ impl FinalityWait {
 
     /// Returns once a block has used the transaction's nonce, or none will soon.
     async fn wait_for(&self, relay: &Relay, sent: &Sent) {
-        // Followed before the first read, so that no block is missed.
+        // Subscribe before the first read, so that no block is missed.
         let mut heads = self.blocks.follow_head();
 
         loop {
             heads.mark_unchanged();
 
-            // In this order: a transaction that was just mined can look stuck, and then the read
-            // of the nonce brings the gateway to its block.
+            // Read the nonce last. A transaction that was just mined can look stuck, and reading
+            // the nonce then advances the gateway's head to the block with that transaction.
             let is_stuck = is_stuck(relay, sent).await;
             let is_final = is_nonce_used(relay, sent).await;
             if is_stuck || is_final || heads.changed().await.is_err() {
@@ -72,9 +72,11 @@ async fn is_nonce_used(relay: &Relay, sent: &Sent) -> bool {
 }
 
 /// Returns whether the sender's node has dropped the transaction, or cannot mine it yet. A node
-/// that merely lacks it has just taken over, and is about to get it from the gateway.
+/// that merely lacks the transaction has just taken over the sender, and the gateway is about to
+/// resubmit the transaction there.
 async fn is_stuck(relay: &Relay, sent: &Sent) -> bool {
-    let (params, route) = (json!([sent.hash]), Route::Account(sent.sender));
+    let params = json!([sent.hash]);
+    let route = Route::Account(sent.sender);
     let ask = async |method: &str| {
         let head = relay.nodes.shown();
         let answer = relay.ask_at(method, &params, &route, &head).await;
@@ -82,7 +84,7 @@ async fn is_stuck(relay: &Relay, sent: &Sent) -> bool {
     };
 
     match ask("txpool_waiting").await["reason"].as_str() {
-        Some(reason) => !PASSING_REASONS.contains(&reason),
+        Some(reason) => !TRANSIENT_REASONS.contains(&reason),
         None => !ask("txpool_dropped").await.is_null(),
     }
 }

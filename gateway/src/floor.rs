@@ -1,9 +1,10 @@
 //! What the gateway knows of the chain's floor, the lowest block that it is meant to keep.
 //!
 //! A node that lacks blocks above the floor cannot tell that a hash is unknown
-//! ([`crate::lookups`]). The registry states the floor. Without one, or with one of a release up to
-//! 0.6, it is the lowest block that a node was seen to hold. A node that is down keeps its entry,
-//! and both kinds of knowledge are part of the [pin](crate::pin), so no failure raises the floor.
+//! ([`crate::lookups`]). The registry states the floor. Without a registry, or with a registry of a
+//! release up to 0.6, the floor is the lowest block that a node was seen to hold. No failure raises
+//! the floor: a node that is down keeps its entry, and both the stated and the observed values are
+//! saved in the [pin](crate::pin).
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,8 +23,8 @@ use crate::{
     relay::Relay,
 };
 
-/// Stands for the nodes behind a floor that the registry has stopped stating. No node has this
-/// name.
+/// A placeholder node name, under which a floor is kept after the registry has stopped stating it.
+/// No real node has this name.
 const FORMERLY_STATED: &str = "(registry)";
 
 /// See the [module](self).
@@ -51,18 +52,21 @@ impl KnownFloor {
     pub(crate) fn restrict_to(&mut self, named: &[NodeEndpoints]) {
         self.stated = None;
         self.seen
-            .retain(|name, _| named.iter().any(|place| place.name == *name));
+            .retain(|name, _| named.iter().any(|endpoints| endpoints.name == *name));
     }
 
-    /// Takes what the registry of this chain says.
+    /// Records the floor that the registry of this chain states, or that it states none.
     pub(crate) fn follow_registry(&mut self, stated: Option<HistoryFloor>) {
-        let before = std::mem::replace(&mut self.stated, stated);
+        let previous = std::mem::replace(&mut self.stated, stated);
+        let previous_fixed_floor = previous.filter(|floor| floor.blocks_kept_below_head.is_none());
+
         if stated.is_some() {
             self.seen.clear();
-        } else if let Some(before) = before.filter(|floor| floor.blocks_kept_below_head.is_none()) {
-            // The registry was rolled back, perhaps while the full node is down.
+        } else if let Some(floor) = previous_fixed_floor {
+            // The registry was rolled back. Keep its floor, because the node with the full history
+            // may be down.
             self.seen
-                .insert(FORMERLY_STATED.to_owned(), before.oldest_block);
+                .insert(FORMERLY_STATED.to_owned(), floor.oldest_block);
         }
     }
 
@@ -73,27 +77,30 @@ impl KnownFloor {
         };
 
         let seen = &self.seen;
-        let read = relay.nodes.callable().into_iter().map(|node| async move {
+        let reads = relay.nodes.callable().into_iter().map(|node| async move {
             let oldest = node.oldest();
             let has_risen = seen
                 .get(&node.place.name)
-                .is_some_and(|before| oldest > *before);
-            let counts = !has_risen || has_pruned(relay, &node).await;
-            counts.then(|| (node.place.name.clone(), oldest))
+                .is_some_and(|previous| oldest > *previous);
+
+            // Only pruning may raise a node's entry. A loss of blocks must not raise the floor.
+            let may_record = !has_risen || has_pruned(relay, &node).await;
+            may_record.then(|| (node.place.name.clone(), oldest))
         });
-        let found = join_all(read).await;
-        self.seen.extend(found.into_iter().flatten());
+        let oldest_blocks = join_all(reads).await;
+        self.seen.extend(oldest_blocks.into_iter().flatten());
 
         self.forget_unlisted(&relay.nodes.all(), origin);
     }
 
-    /// Forgets the nodes that have left the registry's list. The last one with the whole chain
-    /// stays until another has it.
+    /// Forgets the nodes that have left the registry's list. An unlisted node with the whole chain
+    /// is kept until a listed node has the whole chain too.
     fn forget_unlisted(&mut self, nodes: &[Arc<Node>], origin: Origin) {
         let is_listed = |name: &str| nodes.iter().any(|node| node.place.name == name);
-        let mut entries = self.seen.iter();
-        let lists_full_node =
-            entries.any(|(name, oldest)| is_listed(name) && origin.is_history_complete(*oldest));
+        let lists_full_node = self
+            .seen
+            .iter()
+            .any(|(name, oldest)| is_listed(name) && origin.is_history_complete(*oldest));
 
         self.seen.retain(|name, oldest| {
             is_listed(name) || (origin.is_history_complete(*oldest) && !lists_full_node)
@@ -101,8 +108,8 @@ impl KnownFloor {
     }
 }
 
-/// Whether a node has dropped its older blocks by its settings. One that has lost them, and
-/// backfills, refuses unknown hashes.
+/// Returns whether a node has pruned its older blocks on purpose. The test is a lookup of an
+/// unknown hash, which a node refuses if it has lost blocks and is backfilling them.
 async fn has_pruned(relay: &Relay, node: &Arc<Node>) -> bool {
     let lookup = request("1", "eth_getTransactionByHash", &json!([B256::ZERO]));
     let any_head = HeadMark::default();
@@ -111,8 +118,8 @@ async fn has_pruned(relay: &Relay, node: &Arc<Node>) -> bool {
     };
 
     let reply = reply.prefetch().await;
-    let backfills = reply
+    let is_backfilling = reply
         .refusal()
         .is_some_and(|refusal| refusal.reason() == BLOCK_NOT_HELD);
-    reply.status.is_success() && !backfills
+    reply.status.is_success() && !is_backfilling
 }

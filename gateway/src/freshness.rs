@@ -35,13 +35,14 @@ impl Freshness<'_> {
         nodes.has_current() || (had_current_node && !self.has_warned())
     }
 
-    /// The warning appears only once the time for a failover has passed.
+    /// Returns whether the gateway warns that no node is current, which it does only once the time
+    /// for a failover has passed.
     fn has_warned(&self) -> bool {
         self.warnings.borrow().contains(&Warning::NoCurrentNode)
     }
 
-    /// Returns the result of `eth_syncing` if the gateway lacks a current node. It cannot know how far
-    /// the chain has got meanwhile, so the highest block is the highest one that a node has reported.
+    /// Returns the result of `eth_syncing` if the gateway lacks a current node. The gateway cannot
+    /// know how far the chain has advanced, so it gives the highest block that a node has reported.
     pub(crate) fn stalled_progress(&self) -> Option<Value> {
         if !self.has_warned() || self.is_current() {
             return None;

@@ -1,4 +1,5 @@
-//! The decoders of what clients and old nodes send, for the list of all decoders in `tests/decoders`; nothing else uses them.
+//! Fuzzing entry points for the decoders of what clients and old nodes send. Only `tests/decoders`
+//! uses them.
 
 use alloy_primitives::{Address, Bytes as Data};
 use alloy_rpc_types_eth::TransactionRequest;
@@ -12,17 +13,21 @@ use super::{
     typed_data,
 };
 
-/// Reads the body of a request and the parameters of its calls; `None` where it is left to a node.
+/// Reads the body of a request and the parameters of its calls. Returns `None` for a body that the
+/// gateway forwards unparsed.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     let calls = match Calls::read(&Bytes::copy_from_slice(body)) {
         Calls::One(call) => vec![*call],
         Calls::Batch(calls) => calls,
         Calls::Unreadable => return None,
     };
+
     for call in &calls {
         call.kind.clone().recover_sender();
-        // Whatever the method is, clients send each kind of parameter to each reader.
-        let _ = (typed_data::read(call), call.positional());
+
+        // Run every parser regardless of the method: a client can send any parameters to each one.
+        let _ = typed_data::read(call);
+        let _ = call.positional();
         let _ = Plan::of(call, Origin::at(Height(1 << 32)));
         let _ = call.params::<(TransactionRequest,)>();
         let _ = call.params::<(Address, Data)>();
@@ -36,7 +41,8 @@ pub fn faucet(body: &[u8]) -> Option<Vec<u8>> {
     Some(format!("{{\"address\":\"{address}\"}}").into_bytes())
 }
 
-/// Reads an old node's answer as the result of each kind of call. Returns it unless it is refused.
+/// Reads an old node's answer as the result of each kind of call. Returns the answer unless the
+/// decoder rejects it.
 pub fn old_answer(answer: &[u8]) -> Option<Vec<u8>> {
     if let Ok(result) = RawResult::read(&Bytes::copy_from_slice(answer))? {
         let _ = (result.is_null(), result.block_number(), result.items());

@@ -52,44 +52,48 @@ use crate::{
     warnings::Warning,
 };
 
-/// Largest body, bytes, as at a node.
+/// Largest request body, the same as at a node.
 pub(crate) const MAX_BODY_BYTES: usize = 5 << 20;
 /// Time for a body to arrive.
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Most connections of clients, whatever the limit of open files: an idle one takes some 20 KB.
+/// Most client connections, regardless of the limit on open files. An idle connection takes about
+/// 20 KB.
 const MAX_CONNECTIONS: usize = 16_384;
 /// Fewest connections of clients.
 const MIN_CONNECTIONS: usize = 16;
-/// Members of a batch of reads that are relayed concurrently. Each may hold an answer at a node until its turn.
-const READS_AT_ONCE: usize = 4;
-/// Bytes of all bodies of requests at one time, as at a node.
+/// Members of a batch of reads that are relayed concurrently. The answer to each may occupy a node
+/// until the earlier answers have been sent.
+const MAX_CONCURRENT_READS: usize = 4;
+/// Memory for all request bodies together, the same as at a node.
 const MAX_BODIES_BYTES: usize = 32 << 20;
-/// Memory for notifications: a node's largest answer (32 MiB), and its logs in frames, which add up to 40%.
+/// Memory for notifications: a node's largest answer (32 MiB), plus its logs in frames, which are
+/// up to 40% larger.
 const MAX_NOTIFICATIONS_BYTES: usize = 80 << 20;
-/// Memory for pending transactions that wait for clients. 1,000 usual ones take 700 KB.
+/// Memory for pending transactions that wait for clients. 1,000 typical transactions take 700 KB.
 const MAX_PENDING_BYTES: usize = 16 << 20;
-/// Memory for subscriptions: some dozens of the largest. A usual one takes some hundred bytes.
+/// Memory for subscriptions, enough for a few dozen of the largest. A typical subscription takes a
+/// few hundred bytes.
 const MAX_SUBSCRIPTIONS_BYTES: usize = 16 << 20;
 
 /// Who made a call.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) client: ClientPath,
-    /// The connection's subscriptions, where there can be any.
+    /// The connection's subscriptions; `None` if the connection cannot have any.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) may_cache_nonces: bool,
     pub(crate) grant: Grant,
 }
 
-/// What a gateway of its own and an embedded one set up differently.
-pub(crate) struct Parts {
+/// The parts that a standalone gateway and an embedded gateway set up differently.
+pub(crate) struct GatewayParts {
     pub(crate) origins: Origins,
     pub(crate) access: RpcAccess,
     pub(crate) republishing: Option<Republishing>,
     pub(crate) receipt_delay: Duration,
     pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts: DevAccounts,
-    /// The connections of clients. One that leaves its answer unread is closed to free memory.
+    /// The client connections. A connection that leaves its answer unread is closed to free memory.
     pub(crate) connections: Arc<Connections>,
     pub(crate) history: Option<History>,
 }
@@ -98,12 +102,13 @@ pub(crate) struct Parts {
 pub(crate) struct Shared {
     pub(crate) origins: Origins,
     pub(crate) access: RpcAccess,
-    /// Not among the `warnings`: a public gateway may be intended, and must not raise an alert for ever.
+    /// Set if the gateway exposes a private chain without a token. This is not among the
+    /// `warnings`: a public gateway may be intended, and must not raise a permanent alert.
     pub(crate) republishing: Option<Republishing>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) bodies: BodyBudget,
     pub(crate) sockets: SocketServer,
-    /// Places of WebSocket connections.
+    /// Limits the number of WebSocket connections.
     pub(crate) websockets: Arc<SocketPlaces>,
     pub(crate) blocks: Arc<BlockReader>,
     pub(crate) pending: Arc<PendingFeed>,
@@ -121,7 +126,7 @@ pub(crate) struct Shared {
     dev_accounts: DevAccounts,
 }
 
-/// The gateway, for one request or for its own work. Clones share it.
+/// A handle to the gateway, for one request or for background work. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct Gateway {
     shared: Arc<Shared>,
@@ -142,7 +147,7 @@ impl Gateway {
         let connections = Connections::new(ConnectionLimits {
             total,
             anonymous: total,
-            // One address leaves places to others.
+            // Keep an eighth of the connections out of the reach of any single address.
             anonymous_per_address: total - total / 8,
         });
         let history = config
@@ -150,7 +155,7 @@ impl Gateway {
             .as_ref()
             .map(|history| History::new(history, config.trust.clone(), Arc::clone(&connections)));
 
-        let parts = Parts {
+        let parts = GatewayParts {
             origins: config.rpc_cors.clone(),
             access: config.access.clone(),
             republishing: config.republishing(),
@@ -163,12 +168,13 @@ impl Gateway {
         Ok(Self::assemble(Relay::new(client), parts))
     }
 
-    pub(crate) fn assemble(relay: Relay, parts: Parts) -> Self {
+    pub(crate) fn assemble(relay: Relay, parts: GatewayParts) -> Self {
         let connections = parts.connections;
         let budget = |bytes| AnswerBudget::new(bytes, Arc::clone(&connections));
         let closing = CancellationToken::new();
         let bodies = BodyBudget::new(MAX_BODIES_BYTES, 0);
         let notifications = budget(MAX_NOTIFICATIONS_BYTES);
+
         let sockets = SocketServer::new(SocketConfig {
             name: "gateway",
             bodies: bodies.clone(),
@@ -180,13 +186,14 @@ impl Gateway {
             closing: closing.clone(),
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
+
         let shared = Arc::new(Shared {
             origins: parts.origins,
             access: parts.access,
             republishing: parts.republishing,
             bodies,
             sockets,
-            // The rest is left to HTTP.
+            // Leave a quarter of the connections to HTTP.
             websockets: SocketPlaces::new(max_connections() / 4 * 3),
             receipts: Receipts::new(Arc::clone(&blocks), parts.receipt_delay),
             finality: parts
@@ -238,7 +245,7 @@ impl Gateway {
     /// Returns the newest head that this gateway has shown, or that a client has seen elsewhere.
     pub(crate) fn newest(&self, by_client: Option<HeadMark>) -> HeadMark {
         let shown = self.relay.nodes.shown();
-        // A mark of another chain says nothing about this one.
+        // A head mark of another chain says nothing about this chain, and is ignored.
         by_client
             .filter(|mark| !shown.reaches(mark))
             .unwrap_or(shown)
@@ -254,17 +261,21 @@ impl Gateway {
     /// Answers a body.
     pub(crate) async fn answer(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
         self.relay.metrics.requests.inc();
-        let began = Instant::now();
+        let started_at = Instant::now();
         let calls = Calls::read(&body);
-        // A follower's call waits for the next block, which would pass for a slow answer.
-        let is_timed = !matches!(&calls, Calls::One(call) if matches!(call.kind, Kind::Sync(_)));
+
+        // A follower's call waits for the next block, and would be measured as a slow answer.
+        let is_follower_sync =
+            matches!(&calls, Calls::One(call) if matches!(call.kind, Kind::Sync(_)));
+
         let mut reply = self.answer_calls(&body, calls, caller, seen).await;
         if reply.head.is_none() && reply.status.is_success() {
-            // The gateway made this answer, from reads of its own.
+            // No node has given this reply a head, because the gateway built it from its own reads.
             reply.head = Some(self.newest(Some(seen))).filter(|head| *head != HeadMark::default());
         }
-        if is_timed {
-            self.relay.metrics.answered(began.elapsed());
+
+        if !is_follower_sync {
+            self.relay.metrics.answered(started_at.elapsed());
         }
         reply
     }
@@ -284,6 +295,8 @@ impl Gateway {
                     .count(self.access.allows(&caller.grant, &call.method));
             }
         }
+
+        // The later groups of a batch are admitted when their turn comes.
         let first_group = calls
             .as_mut_slice()
             .split_inclusive_mut(admission::ends_group)
@@ -292,21 +305,23 @@ impl Gateway {
         if caller.may_cache_nonces {
             self.receipts.note_nonce_reads(calls.as_mut_slice());
         }
+
         match calls {
-            // A node may find a method in it.
+            // A node might parse the body and find a method that this caller may not use.
             Calls::Unreadable if !(self.access.methods.is_all() && caller.grant.allows_all()) => {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
             }
             Calls::Unreadable => self.relay.relay(body, &Route::Read, &seen).await,
             Calls::One(call) => self.answer_one(&call, &caller, seen).await,
             Calls::Batch(calls) => {
+                // A batch in which no call needs special handling goes to one node as it is.
                 let is_recent =
                     |hash: &B256| self.relay.sent().sent_at(Instant::now(), hash).is_some();
-                let (has_accounts, is_notified) =
-                    (self.signer().is_some(), caller.subscriber.is_some());
+                let has_accounts = self.signer().is_some();
+                let can_subscribe = caller.subscriber.is_some();
                 let is_plain = |call: &Call| {
                     self.access.allows(&caller.grant, &call.method)
-                        && call.kind.is_plain(is_recent, has_accounts, is_notified)
+                        && call.kind.is_plain(is_recent, has_accounts, can_subscribe)
                         && self.history_for(call).is_none()
                 };
                 if calls.iter().all(is_plain) {
@@ -317,6 +332,8 @@ impl Gateway {
                         return reply.addressed_to_all(ids);
                     }
                 }
+
+                // A batch of notifications gets no answer.
                 if calls.iter().all(|call| call.id.is_none()) {
                     for mut call in calls {
                         self.admit(std::slice::from_mut(&mut call), &caller).await;
@@ -324,18 +341,22 @@ impl Gateway {
                     }
                     return Reply::nothing();
                 }
-                // Most requests end here under overload, so their members are not dispatched one by one.
+
+                // Under overload most batches are shed whole, so refuse them without dispatching
+                // each member.
                 if calls.iter().all(|call| call.kind == Kind::Shed) {
                     let ids = calls.into_iter().filter_map(|call| call.id).collect();
                     let refusal = Reply::refused(None, &admission::full().into());
                     return refusal.addressed_to_all(ids).prefetch().await;
                 }
+
+                // Answer the members run by run, and concurrently only if all of them are reads.
                 let is_read = |call: &Call| {
                     matches!(call.kind, Kind::Read | Kind::History)
                         || self.history_for(call).is_some()
                 };
-                let at_once = if calls.iter().all(is_read) {
-                    READS_AT_ONCE
+                let concurrency = if calls.iter().all(is_read) {
+                    MAX_CONCURRENT_READS
                 } else {
                     1
                 };
@@ -344,10 +365,14 @@ impl Gateway {
                     .clone()
                     .admitted_runs(calls, caller.clone())
                     .map(move |run| {
-                        let (gateway, caller) = (gateway.clone(), caller.clone());
+                        let gateway = gateway.clone();
+                        let caller = caller.clone();
                         async move { gateway.answer_run(&run, &caller, seen).await }
                     });
-                let replies = replies.buffered(at_once).flat_map(futures::stream::iter);
+                let replies = replies
+                    .buffered(concurrency)
+                    .flat_map(futures::stream::iter);
+
                 // The head header precedes the body, so it covers only members that have run.
                 Reply::batch(replies.boxed()).prefetch().await
             }
@@ -373,7 +398,8 @@ impl Gateway {
     fn admitted_runs(self, calls: Vec<Call>, caller: Caller) -> BoxStream<'static, Vec<Call>> {
         let groups = futures::stream::iter(admission::groups(calls));
         let runs = groups.then(move |mut group| {
-            let (gateway, caller) = (self.clone(), caller.clone());
+            let gateway = self.clone();
+            let caller = caller.clone();
             async move {
                 gateway.admit(&mut group, &caller).await;
                 batch::runs(group, |call| {
@@ -386,11 +412,13 @@ impl Gateway {
 
     /// Answers one of [`batch::runs`].
     async fn answer_run(&self, run: &[Call], caller: &Caller, seen: HeadMark) -> Vec<Reply> {
-        // A member sees what those before it were shown.
+        // A member of a batch must not see an older head than the members before it.
         let seen = self.newest(Some(seen));
+
         match run {
             [call] => vec![self.answer_one(call, caller, seen).await],
-            // A batch runs while its answer is read, so its token may have changed since it was split.
+            // A batch executes while the client reads the answer, so the rights of the client's
+            // token may have changed since the batch was split into runs.
             [first, ..] if !caller.grant.allows(&first.method) => {
                 let refuse = |call: &Call| {
                     let id = call.id.as_deref();
@@ -427,6 +455,7 @@ impl Gateway {
             .addressed_to(id)
     }
 
+    /// Checks that a call is allowed, and answers it from the old history or from this chain.
     async fn perform(
         &self,
         call: &Call,
@@ -438,9 +467,10 @@ impl Gateway {
         {
             return Err(not_allowed(call));
         }
+
         if let Some(history) = self.history_for(call) {
-            let usual = Box::pin(self.dispatch(call, caller, seen));
-            return Box::pin(history.answer(&self.relay, call, &seen, usual)).await;
+            let from_this_chain = Box::pin(self.dispatch(call, caller, seen));
+            return Box::pin(history.answer(&self.relay, call, &seen, from_this_chain)).await;
         }
         self.dispatch(call, caller, seen).await
     }
@@ -452,15 +482,18 @@ impl Gateway {
         caller: &Caller,
         seen: HeadMark,
     ) -> Result<Reply, Refused> {
-        let (relay, id, subscriber) = (&self.relay, call.id.as_deref(), caller.subscriber.as_ref());
+        let relay = &self.relay;
+        let id = call.id.as_deref();
+        let subscriber = caller.subscriber.as_ref();
         let chain = RemoteChain {
             relay,
             history: self.history.as_deref(),
             id: id.unwrap_or("null"),
             seen,
         };
-        let node_of = |sender: Option<Address>| sender.map_or(Route::Pool, Route::Account);
-        // The large futures of rare calls are boxed, so that they are not part of every other one.
+        let route_for = |sender: Option<Address>| sender.map_or(Route::Pool, Route::Account);
+
+        // Box the large futures of rare calls, or they would enlarge the future of every call.
         let route = match &call.kind {
             Kind::Read if is_cheap(&call.method) && outbox::fits(id, &call.text) => {
                 Route::CheapRead
@@ -471,10 +504,10 @@ impl Gateway {
             Kind::Sync(follower) => Route::Follower(*follower),
             Kind::NextNonce(account) => Route::NextNonce(*account),
             Kind::OfAccount(account) => Route::Account(*account),
-            Kind::Pool => node_of(relay.sent().last_sender(Instant::now())),
-            Kind::Transaction(hash) => node_of(relay.sent().sender(Instant::now(), hash)),
+            Kind::Pool => route_for(relay.sent().last_sender(Instant::now())),
+            Kind::Transaction(hash) => route_for(relay.sent().sender(Instant::now(), hash)),
             Kind::Invalid(error) => return Err(error.clone().into()),
-            // Its method was not allowed at the admission.
+            // Admission has skipped this send, because its method was not allowed at that time.
             Kind::Signed { .. } => return Err(not_allowed(call)),
             Kind::Shed => return Err(admission::full().into()),
             Kind::Send(sent) => {
@@ -491,8 +524,11 @@ impl Gateway {
                 return Box::pin(self.receipts.send_and_wait(relay, call, sent, &seen)).await;
             }
             Kind::Receipt(hash) => {
-                let (receipts, may_cache) = (&self.receipts, caller.may_cache_nonces);
-                return Ok(receipts.answer(relay, call, hash, may_cache, &seen).await);
+                let reply = self
+                    .receipts
+                    .answer(relay, call, hash, caller.may_cache_nonces, &seen)
+                    .await;
+                return Ok(reply);
             }
             Kind::Filter(kind) => {
                 let params = call.positional()?;
@@ -521,7 +557,8 @@ impl Gateway {
     }
 }
 
-/// Returns the most connections of clients. Each is two files: the client's, and one to a node.
+/// Returns the limit on client connections. Each takes two file descriptors: one for the client,
+/// and one for a connection to a node.
 fn max_connections() -> usize {
     share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS)
 }

@@ -12,11 +12,11 @@
 //! index      checks that the old node finds an early transaction by its hash
 //! ```
 //!
-//! One of this chain's nodes sees every call first, so its method list, parameter checks and range limits hold for old
-//! blocks too. The old node gets a new request with only the method and parameters of a listed read. It is trusted for
-//! blocks below the origin, and for nothing else.
+//! One of this chain's nodes sees every call first, so its method list, parameter checks and range
+//! limits apply to old blocks too. The old node gets a new request with only the method and
+//! parameters of a listed read. It is trusted for blocks below the origin, and for nothing else.
 //!
-//! A follower without `HISTORY_URL` takes its upstreams for the old node, under the same rules.
+//! A follower without `HISTORY_URL` uses its upstreams as the old node, under the same rules.
 
 pub(crate) mod answer;
 mod index;
@@ -55,23 +55,24 @@ use crate::{
     warnings::HistoryFault,
 };
 
-/// How long an upstream counts as having the old chain's last block. The gateway at the end of the
-/// line checks the old node for each call. If each tier did too, it would double that node's load.
+/// How long the check that an upstream has the old chain's last block stays valid. The gateway next
+/// to the old node repeats that check for each call. If each tier of followers did so too, it would
+/// double the old node's load.
 const UPSTREAM_CHECK_TTL: Duration = Duration::from_secs(1);
 
 /// The blocks below the origin.
 pub(crate) struct History {
-    old: OldNode,
+    old_node: OldNode,
     limits: Limits,
     /// Wakes the monitor when the old node has failed a client's call.
-    failed: Notify,
+    call_failed: Notify,
     /// Whether the old node is a follower's upstream, which need not have any old block.
     is_of_upstreams: bool,
 }
 
 /// What the old chain has under a hash.
 enum Found<'a> {
-    /// The result of the call, which has named an old block itself.
+    /// The result of the call, which itself shows that it belongs to an old block.
     Result(RawResult),
     /// The height of the block that the call is about.
     Block(Session<'a>, u64),
@@ -92,9 +93,9 @@ impl History {
             }
         };
         Ok(Self {
-            old: OldNode::new(sources, limits.clone(), Duration::ZERO),
+            old_node: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
-            failed: Notify::new(),
+            call_failed: Notify::new(),
             is_of_upstreams: false,
         })
     }
@@ -108,18 +109,19 @@ impl History {
     ) -> Self {
         let limits = Limits::new(max_answer_bytes, max_logs, connections);
         Self {
-            old: OldNode::new(
+            old_node: OldNode::new(
                 Sources::Servers(upstreams),
                 limits.clone(),
                 UPSTREAM_CHECK_TTL,
             ),
             limits,
-            failed: Notify::new(),
+            call_failed: Notify::new(),
             is_of_upstreams: true,
         }
     }
 
-    /// Returns whether a call may be about the old chain. Until a node has reported the origin, any height may be.
+    /// Returns whether a call may be about the old chain. Until a node has reported the origin, any
+    /// height may belong to the old chain.
     pub(crate) fn concerns(relay: &Relay, call: &Call) -> bool {
         let origin = relay
             .client
@@ -128,15 +130,16 @@ impl History {
         Plan::of(call, origin).is_some()
     }
 
-    /// Answers a call from the chain that it is about. `usual` answers it from this chain's nodes.
+    /// Answers a call from the chain that it is about. `from_this_chain` answers the call from this
+    /// chain's nodes.
     pub(crate) async fn answer(
         &self,
         relay: &Relay,
         call: &Call,
         seen: &HeadMark,
-        usual: BoxFuture<'_, Result<Reply, Refused>>,
+        from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
-        let outcome = self.route(relay, call, seen, usual).await;
+        let outcome = self.route(relay, call, seen, from_this_chain).await;
         let is_unavailable = matches!(&outcome, Err(why) if why.reason() == HISTORY_UNAVAILABLE);
         if !is_unavailable {
             return outcome;
@@ -145,7 +148,7 @@ impl History {
         if self.is_of_upstreams {
             return answer_without_history(relay, call, seen).await;
         }
-        self.failed.notify_one();
+        self.call_failed.notify_one();
         outcome
     }
 
@@ -154,7 +157,7 @@ impl History {
         relay: &Relay,
         call: &Call,
         seen: &HeadMark,
-        usual: BoxFuture<'_, Result<Reply, Refused>>,
+        from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
         if relay.client.origin().is_none() {
             relay.nodes.wait_for_one(NODE_WAIT).await;
@@ -163,10 +166,12 @@ impl History {
             return Ok(Reply::no_node());
         };
         let Some(plan) = Plan::of(call, origin) else {
-            return usual.await;
+            return from_this_chain.await;
         };
+
+        // Ask this chain first. For an old height or range, its node only validates the call.
         let reply = match plan {
-            Plan::Hash(_) => usual.await?,
+            Plan::Hash(_) => from_this_chain.await?,
             _ => relay.relay(&call.text, &Route::Validate, seen).await,
         };
         let reply = reply.prefetch().await;
@@ -174,11 +179,15 @@ impl History {
         // A follower that reaches no upstream says so, and cannot ask one for old blocks either.
         let is_cut_off = |refusal: Refused| refusal.reason() == NO_UPSTREAM;
         let has_no_source = self.is_of_upstreams && reply.refusal().is_some_and(is_cut_off);
-        if has_no_source || is_final(&reply, plan) {
+        if has_no_source || is_conclusive(&reply, plan) {
             return Ok(reply);
         }
+
         match plan {
-            Plan::Block(height) => self.read(&self.old.open(relay).await?, call, height).await,
+            Plan::Block(height) => {
+                self.read(&self.old_node.open(relay).await?, call, height)
+                    .await
+            }
             Plan::Hash(key) => match self.locate(relay, call, key, seen).await? {
                 Some(Found::Result(result)) => self.write(call, &result).await,
                 Some(Found::Block(old, height)) => self.read(&old, call, height).await,
@@ -186,7 +195,7 @@ impl History {
             },
             Plan::Range(range) => {
                 let search = ranges::Search {
-                    old: self.old.open(relay).await?,
+                    old: self.old_node.open(relay).await?,
                     limits: &self.limits,
                     relay,
                     call,
@@ -209,37 +218,51 @@ impl History {
         if lookup::is_known(relay, key, &call.method, seen).await {
             return Ok(None);
         }
+
+        // Search the old chain and this chain's pools concurrently. A transaction that is in a pool
+        // belongs to this chain, so a failure of the old node does not matter then.
         let in_old_chain = pin!(self.find(relay, call, key));
         let is_pooled = pin!(lookup::is_in_any_pool(relay, key, seen));
         match select(in_old_chain, is_pooled).await {
             Either::Left((Ok(found), _)) => Ok(found),
-            Either::Left((Err(fault), is_pooled)) => is_pooled.await.then_some(None).ok_or(fault),
+            Either::Left((Err(fault), is_pooled)) => {
+                if is_pooled.await {
+                    Ok(None)
+                } else {
+                    Err(fault)
+                }
+            }
             Either::Right((true, _)) => Ok(None),
             Either::Right((false, in_old_chain)) => in_old_chain.await,
         }
     }
 
+    /// Looks up a hash in the old chain.
     async fn find(
         &self,
         relay: &Relay,
         call: &Call,
         key: Key,
     ) -> Result<Option<Found<'_>>, Refused> {
-        let old = self.old.open(relay).await?;
+        let old = self.old_node.open(relay).await?;
         let is_transaction = &*call.method == "eth_getTransactionByHash";
-        // These results name their block, which saves the lookup.
+
+        // A transaction or receipt contains its block number, which saves a separate lookup.
         if is_transaction || &*call.method == "eth_getTransactionReceipt" {
             let result = old
                 .call(&call.method, &plan::forwarded_params(call)?)
                 .await??;
             if let Some(height) = result.block_number() {
-                return Ok((height <= old.last).then_some(Found::Result(result)));
+                return Ok((height <= old.last_height).then_some(Found::Result(result)));
             }
-            // Only the lookup shows whether a missing receipt is a gap. An upstream has made it.
+
+            // A missing receipt may be a gap in the old node's data, which only the lookup of the
+            // transaction below can show. An upstream has already made that lookup.
             if (is_transaction || self.is_of_upstreams) && result.is_null() {
                 return Ok(None);
             }
         }
+
         let height = old.height_of(key).await?;
         Ok(height.map(|height| Found::Block(old, height)))
     }
@@ -249,18 +272,21 @@ impl History {
         let result = old
             .call(&call.method, &plan::forwarded_params(call)?)
             .await??;
+
         if result.is_null() {
-            // The block exists, so only an index past its end can yield null.
-            let (count, block) = (
-                "eth_getBlockTransactionCountByNumber",
-                json!([U64::from(height)]),
-            );
-            if !plan::takes_index(&call.method)
-                || old.ask::<Option<U64>>(count, &block).await?.is_none()
-            {
+            // The old chain has this block, so null is valid only for an index past its end.
+            let count_method = "eth_getBlockTransactionCountByNumber";
+            let params = json!([U64::from(height)]);
+            let is_index_past_end = plan::takes_index(&call.method)
+                && old
+                    .ask::<Option<U64>>(count_method, &params)
+                    .await?
+                    .is_some();
+            if !is_index_past_end {
                 return Err(HistoryFault::Lacks(height).into());
             }
         }
+
         self.write(call, &result).await
     }
 
@@ -272,8 +298,8 @@ impl History {
 }
 
 /// Answers a call about the old chain on a follower whose upstreams do not serve that chain. The
-/// node refuses an old height itself. For a hash it would answer `null`, which tells a payment
-/// system that it may pay again.
+/// follower's node refuses an old height itself. A call by hash is refused here, because the node
+/// would answer `null`, from which a payment system could conclude that it may pay again.
 async fn answer_without_history(
     relay: &Relay,
     call: &Call,
@@ -293,7 +319,7 @@ async fn answer_without_history(
 }
 
 /// Returns whether the reply of this chain's nodes stands, whatever the old node has.
-fn is_final(reply: &Reply, plan: Plan) -> bool {
+fn is_conclusive(reply: &Reply, plan: Plan) -> bool {
     match (reply.refusal(), plan) {
         _ if !reply.status.is_success() => true,
         (Some(refusal), _) if [BLOCK_NOT_HELD, STATE_NOT_HELD].contains(&refusal.reason()) => false,

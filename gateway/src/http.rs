@@ -39,9 +39,10 @@ use crate::{
     websocket::Socket,
 };
 
-/// Largest request to the faucet, bytes: it names one address.
+/// The maximum size of a request to the faucet, which names only one address.
 const MAX_FAUCET_BYTES: usize = 1 << 10;
-/// What a token must allow to use the faucet: both spend from the development accounts.
+/// The method that a token must allow to use the faucet. Like the faucet, it spends from the
+/// development accounts.
 const FAUCET_METHOD: &str = "eth_sendTransaction";
 /// Time for which a browser may cache the answer to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
@@ -50,18 +51,21 @@ const GREETING: &str = "Axolotl JSON-RPC gateway. Send calls by POST or WebSocke
 
 /// Returns the routes of the gateway.
 pub(crate) fn routes(gateway: Gateway) -> Router {
-    let allowed = gateway.clone();
-    let allow = move |origin: &HeaderValue, _: &Parts| {
-        let origin = origin.to_str();
-        origin.is_ok_and(|origin| allowed.origins.allow(origin))
+    let cors_gateway = gateway.clone();
+    let is_allowed_origin = move |origin: &HeaderValue, _: &Parts| {
+        origin
+            .to_str()
+            .is_ok_and(|origin| cors_gateway.origins.allow(origin))
     };
+
     // No `allow_credentials`: pages could then use a password that the browser has cached.
     let cors = CorsLayer::new()
-        .allow_origin(AllowOrigin::predicate(allow))
+        .allow_origin(AllowOrigin::predicate(is_allowed_origin))
         .allow_methods([Method::POST, Method::GET, Method::OPTIONS])
-        // `*` would not mean `Authorization`.
+        // Mirror the requested headers, because the wildcard `*` does not cover `Authorization`.
         .allow_headers(AllowHeaders::mirror_request())
         .max_age(PREFLIGHT_MAX_AGE);
+
     Router::new()
         .route("/", post(answer).get(greet))
         // Where clients of Polygon Edge connect.
@@ -110,10 +114,11 @@ async fn status(State(gateway): State<Gateway>) -> Response {
     });
 
     let nodes = gateway.relay.nodes.all();
-    let unready = nodes
+    let unready: Vec<_> = nodes
         .iter()
-        .filter(|node| node.address().is_none() || !node.is_ready());
-    let unready = Vec::from_iter(unready.map(|node| &node.place.name));
+        .filter(|node| node.address().is_none() || !node.is_ready())
+        .map(|node| &node.place.name)
+        .collect();
     if !unready.is_empty() {
         status["unready_nodes"] = json!(unready);
     }
@@ -127,23 +132,26 @@ async fn metrics(State(gateway): State<Gateway>) -> String {
     gateway.relay.metrics.text(&gateway.relay.nodes)
 }
 
-/// Refuses a page that may not call.
+/// Refuses a request from a web page whose origin is not allowed.
 fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> {
     let Some(origin) = headers.get(header::ORIGIN) else {
         return Ok(());
     };
     let origin = origin.to_str().unwrap_or_default();
-    match gateway.origins.allow(origin) {
-        true => Ok(()),
-        false => Err(RpcError::invalid_request(format!(
+
+    if gateway.origins.allow(origin) {
+        Ok(())
+    } else {
+        Err(RpcError::invalid_request(format!(
             "origin {origin:?} may not use this gateway; RPC_CORS lists the allowed origins"
-        ))),
+        )))
     }
 }
 
 /// Returns the rights of a request, or refuses one that may not use the gateway.
 fn admit(gateway: &Gateway, request: &Request) -> Result<Grant, (StatusCode, RpcError)> {
-    let (access, headers) = (&gateway.access, request.headers());
+    let access = &gateway.access;
+    let headers = request.headers();
     let address = request.extensions().get().map(Connection::address);
 
     if let Err(refusal) = check_origin(gateway, headers) {
@@ -159,24 +167,24 @@ fn admit(gateway: &Gateway, request: &Request) -> Result<Grant, (StatusCode, Rpc
     })
 }
 
-/// Returns who sent a request, and for whom.
+/// Returns the address that sent a request, and the addresses for which it forwards the request.
 fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath {
     let address = connection.map(Connection::address);
     ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
 }
 
 /// Returns the head that a client has seen, by its header or cookie.
-fn seen(headers: &HeaderMap) -> Option<HeadMark> {
-    let text = |name| {
+fn seen_head(headers: &HeaderMap) -> Option<HeadMark> {
+    let header_text = |name| {
         headers
             .get(name)
             .and_then(|value: &HeaderValue| value.to_str().ok())
     };
-    if let Some(mark) = text(HeaderName::from_static(HEAD_HEADER)) {
+    if let Some(mark) = header_text(HeaderName::from_static(HEAD_HEADER)) {
         return mark.parse().ok();
     }
-    let mut cookies = text(header::COOKIE)?.split(';');
-    cookies.find_map(|cookie| {
+
+    header_text(header::COOKIE)?.split(';').find_map(|cookie| {
         let (name, value) = cookie.split_once('=')?;
         (name.trim() == HEAD_HEADER).then(|| value.trim().parse().ok())?
     })
@@ -191,11 +199,12 @@ async fn greet(
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return explorer::page_or(GREETING, request.headers());
     };
+
     let grant = match admit(&gateway, &request) {
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
-    let Some(place) = gateway.websockets.take(connection.address()) else {
+    let Some(websocket_slot) = gateway.websockets.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the gateway, in total or from your address; use HTTP, or \
              another gateway";
         return refuse(
@@ -203,7 +212,9 @@ async fn greet(
             RpcError::limit(text.into()),
         );
     };
-    let (seen, served) = (seen(request.headers()), connection.clone());
+
+    let seen = seen_head(request.headers());
+    let served_connection = connection.clone();
     let gateway = gateway.for_request(request.extensions().get());
     let socket = Socket {
         gateway,
@@ -217,20 +228,21 @@ async fn greet(
         move |mut reader, mut writer| async move {
             let server = &socket.gateway.sockets;
             server
-                .serve(&socket, &served, &mut reader, &mut writer)
+                .serve(&socket, &served_connection, &mut reader, &mut writer)
                 .await;
-            drop(place);
+            drop(websocket_slot);
         },
     )
 }
 
-/// Reads the body of a request into the budget for bodies.
+/// Reads the body of a request, and charges it to the memory budget for bodies.
 async fn read_body(
     gateway: &Gateway,
     request: Request,
     max_bytes: usize,
 ) -> Result<Body, (StatusCode, RpcError)> {
-    let (mut body, deadline) = (request.into_body(), Instant::now() + BODY_TIMEOUT);
+    let mut body = request.into_body();
+    let deadline = Instant::now() + BODY_TIMEOUT;
     let read = gateway.bodies.read(&mut body, max_bytes, deadline, None);
     read.await.map_err(|error| RpcError::unread_body(&error))
 }
@@ -245,15 +257,17 @@ async fn answer(
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
+
     let client = client_of(connection.as_deref(), request.headers());
-    let by_client = seen(request.headers());
-    let newest = gateway.newest(by_client);
+    let seen_by_client = seen_head(request.headers());
+    let newest = gateway.newest(seen_by_client);
     let may_cache_nonces = nonce_cache::may_cache(request.headers());
     let gateway = gateway.for_request(request.extensions().get());
     let body = match read_body(&gateway, request, MAX_BODY_BYTES).await {
         Ok(body) => body,
         Err((status, why)) => return refuse(status, why),
     };
+
     let caller = Caller {
         client,
         subscriber: None,
@@ -261,26 +275,29 @@ async fn answer(
         grant,
     };
     let _busy = connection.map(|Extension(connection)| connection.busy());
-    // The bytes stay charged until the last node that is asked has them.
+    // The body stays charged to the memory budget until the last node that is asked has received
+    // it.
     let reply = gateway
         .answer(Bytes::from_owner(body), caller, newest)
         .await;
+
     let head = reply
         .head
         .filter(|head| gateway.relay.nodes.is_credible(head));
     let mut response = reply.into_response();
     if let Some(head) = head {
-        show_head(response.headers_mut(), head, by_client);
+        attach_head(response.headers_mut(), head, seen_by_client);
     }
     response
 }
 
-/// Puts the head on an answer, so that another gateway gives this client none that is older.
-fn show_head(headers: &mut HeaderMap, head: HeadMark, by_client: Option<HeadMark>) {
+/// Adds the head to a response as a header and a cookie, so that no other gateway gives this client
+/// an older answer.
+fn attach_head(headers: &mut HeaderMap, head: HeadMark, seen_by_client: Option<HeadMark>) {
     if let Ok(value) = HeaderValue::from_str(&head.to_string()) {
         headers.insert(HeaderName::from_static(HEAD_HEADER), value);
     }
-    if by_client != Some(head)
+    if seen_by_client != Some(head)
         && let Ok(cookie) = HeaderValue::from_str(&format!(
             "{HEAD_HEADER}={head}; Path=/; HttpOnly; SameSite=Lax"
         ))
@@ -293,6 +310,7 @@ fn show_head(headers: &mut HeaderMap, head: HeadMark, by_client: Option<HeadMark
 fn refuse(status: StatusCode, error: RpcError) -> Response {
     let mut reply = Reply::refused(None, &error.into());
     reply.status = status;
+
     let mut response = reply.into_response();
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
@@ -307,16 +325,17 @@ struct FaucetRequest {
     address: Address,
 }
 
-/// Reads for whom the faucet is asked.
+/// Returns the address that a request to the faucet asks to fund.
 pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
     json::from_slice::<FaucetRequest>(body).map(|request| request.address)
 }
 
 /// Gives ether on a development chain.
 async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
-    let given = async {
-        let numeric = |(status, why): (StatusCode, RpcError)| (status.as_u16(), why.message);
-        let grant = admit(&gateway, &request).map_err(numeric)?;
+    let payout = async {
+        let to_code_and_message =
+            |(status, why): (StatusCode, RpcError)| (status.as_u16(), why.message);
+        let grant = admit(&gateway, &request).map_err(to_code_and_message)?;
         let is_allowed = grant.allows(FAUCET_METHOD);
         grant.count(is_allowed);
         if !is_allowed {
@@ -325,17 +344,22 @@ async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
                 format!("the faucet needs a token that allows {FAUCET_METHOD}"),
             ));
         }
+
         let body = read_body(&gateway, request, MAX_FAUCET_BYTES)
             .await
-            .map_err(numeric)?;
+            .map_err(to_code_and_message)?;
         let address = beneficiary(&body)
             .map_err(|error| (422, format!("{error}; expected {{\"address\": \"0x…\"}}")))?;
-        let closed =
+
+        let no_faucet_message =
             "only a development chain has a faucet; DEV_ACCOUNTS=always enables it elsewhere";
-        let signer = gateway.signer().ok_or((404, closed.to_owned()))?;
+        let signer = gateway
+            .signer()
+            .ok_or((404, no_faucet_message.to_owned()))?;
         signer.give(address).await
     };
-    match given.await {
+
+    match payout.await {
         Ok(given) => Json(given).into_response(),
         Err((status, why)) => {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
@@ -358,13 +382,13 @@ mod tests {
         let of = |name: HeaderName, value: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(name, HeaderValue::from_str(value).unwrap());
-            seen(&headers).map(|mark| mark.to_string())
+            seen_head(&headers).map(|mark| mark.to_string())
         };
         let header = HeaderName::from_static(HEAD_HEADER);
         assert_eq!(of(header, mark).as_deref(), Some(mark));
         let cookies = format!("a=b; {HEAD_HEADER}={mark}; c=d");
         assert_eq!(of(header::COOKIE, &cookies).as_deref(), Some(mark));
         assert_eq!(of(header::COOKIE, "a=b"), None);
-        assert_eq!(seen(&HeaderMap::new()), None);
+        assert_eq!(seen_head(&HeaderMap::new()), None);
     }
 }

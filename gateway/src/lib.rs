@@ -1,6 +1,7 @@
 //! One address for the clients of a chain: a JSON-RPC proxy that knows which nodes there are.
 //!
-//! Purpose: a wallet or program keeps one URL while nodes fail and are replaced, and notices nothing.
+//! Purpose: a wallet or program keeps one URL while nodes fail and are replaced, and notices
+//! nothing.
 //!
 //! ```text
 //! process, http, websocket, watch           entry points; `watch` follows registry and nodes
@@ -21,23 +22,25 @@
 //! ```
 //!
 //! Guarantees:
-//! - A read that a node does not answer is repeated at another one. A body that is a plain read is passed on as it is,
-//!   and so is its answer, which is never held whole.
-//! - What a node refuses because it lacks old blocks or state is asked of the others, and refused only if none can answer.
+//! - A read that a node does not answer is repeated at another one. A body that is a plain read is
+//!   passed on as it is, and so is its answer, which is never held whole.
+//! - A call that a node refuses because it lacks old blocks or state is tried at the other nodes,
+//!   and fails only if none can answer.
 //! - A hash that may be in blocks which the chain keeps, and no answering node has, gets an error
 //!   and never `null`.
-//! - No client sees the head go back: each read names the newest head that this gateway has shown, and a node answers
-//!   when it has reached it ([`axolotl_common::head_mark`]).
-//! - Transactions of one account, and reads that depend on them, go to one node. A refusal is passed on, unless
-//!   the gateway's own retry caused it. When an account moves to another node, its recent transactions are sent there first.
+//! - No client sees the head go back: each read names the newest head that this gateway has shown,
+//!   and a node answers when it has reached it ([`axolotl_common::head_mark`]).
+//! - Transactions of one account, and reads that depend on them, go to one node. A refusal is
+//!   passed on, unless the gateway's own retry caused it. When an account moves to another node,
+//!   its recent transactions are sent there first.
 //! - Only nodes of one chain are called: the first that the gateway saw.
-//! - A subscription to blocks or logs reports each of them once and in order, whichever nodes fail meanwhile. One to pending
-//!   transactions may miss some then.
-//! - Filters outlive their node: the gateway keeps how far a client has read, and reads logs and blocks itself. Only a
-//!   filter for pending transactions may miss some when its node fails.
+//! - A subscription to blocks or logs reports each of them once and in order, whichever nodes fail
+//!   meanwhile. A subscription to pending transactions may miss some then.
+//! - Filters outlive their node: the gateway keeps how far a client has read, and reads logs and
+//!   blocks itself. Only a filter for pending transactions may miss some when its node fails.
 //!
-//! The gateway keeps no state that a second one would need: several may stand behind one address, where the head that a
-//! client has seen travels with it, as a header or cookie.
+//! Gateways share no state, so several may run behind one address. The head that a client has seen
+//! travels with its requests, as a header or cookie.
 
 mod admission;
 mod batch;

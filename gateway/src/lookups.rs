@@ -3,7 +3,7 @@
 //! `null` tells a payment system that it may pay again. A node that backfills knows what it lacks,
 //! and refuses unknown hashes. A node with `HISTORY_BLOCKS` does not know that the chain keeps
 //! more, and one that reaches no validator does not know that the chain went on. The gateway
-//! refuses in their place, and in the same way.
+//! refuses in their place, and with the same error.
 
 use std::{sync::Arc, time::Instant};
 
@@ -22,10 +22,10 @@ use crate::{
 };
 
 /// geth's text, by which clients that poll for a receipt know to ask again.
-const INDEXING: &str = "transaction indexing is in progress";
+const INDEXING_MESSAGE: &str = "transaction indexing is in progress";
 
-/// [`Plan::of`] reads no call on a chain without blocks below its origin. With this origin it finds
-/// the hash in a call on any chain.
+/// A placeholder origin that makes [`Plan::of`] extract the hash from a call on any chain. With the
+/// real origin, it ignores all calls on a chain that has no blocks below its origin.
 const HIGHEST_ORIGIN: Origin = Origin::at(Height(u64::MAX));
 
 /// Returns the hash of the block or transaction that a call is about, if it names one.
@@ -45,9 +45,9 @@ pub(crate) fn key_of(call: &Call) -> Option<Key> {
     }
 }
 
-/// Whether the node that answered lacks old blocks that the chain is meant to keep, or may lack the
-/// newest ones.
-fn is_partial(relay: &Relay, relayed: &Relayed) -> bool {
+/// Returns whether the node that answered lacks old blocks that the chain is meant to keep, or may
+/// lack the newest ones.
+fn is_from_partial_node(relay: &Relay, relayed: &Relayed) -> bool {
     let node = relayed.node.as_ref();
     node.is_some_and(|node| relay.nodes.lacks_history(node) || !node.was_ready())
 }
@@ -56,9 +56,10 @@ fn is_partial(relay: &Relay, relayed: &Relayed) -> bool {
 /// blocks did not answer.
 pub(crate) async fn answer(relay: &Relay, call: &Call, route: &Route, seen: &HeadMark) -> Reply {
     let relayed = relay.relay_to(&call.text, route, seen).await;
-    let is_doubtful = relayed.reply.is_null() && is_partial(relay, &relayed);
+    let is_doubtful = relayed.reply.is_null() && is_from_partial_node(relay, &relayed);
     match is_doubtful.then(|| key_of(call)).flatten() {
         None => relayed.reply,
+        // A transaction that was just sent through this gateway cannot be in missing history.
         Some(Key::Transaction(hash)) if relay.sent().sent_at(Instant::now(), &hash).is_some() => {
             relayed.reply
         }
@@ -70,7 +71,7 @@ pub(crate) async fn answer(relay: &Relay, call: &Call, route: &Route, seen: &Hea
 /// have a result where a partial one has answered with `null` or an error.
 pub(crate) async fn trusted(relay: &Relay, calls: &[Call], relayed: Relayed) -> Option<Reply> {
     let is_doubtful =
-        is_partial(relay, &relayed) && calls.iter().any(|call| key_of(call).is_some());
+        is_from_partial_node(relay, &relayed) && calls.iter().any(|call| key_of(call).is_some());
     if !is_doubtful {
         return Some(relayed.reply);
     }
@@ -79,14 +80,18 @@ pub(crate) async fn trusted(relay: &Relay, calls: &[Call], relayed: Relayed) -> 
     reply.has_only_results().then_some(reply)
 }
 
-/// Returns the answer of a node that can tell, or else the error for missing history.
+/// Repeats a call at a node whose answer is conclusive. Without such a node, returns the error for
+/// missing history.
 async fn ask_again(relay: &Relay, call: &Call, key: Key, seen: &HeadMark) -> Reply {
-    let asked = relay.nodes.callable().into_iter();
-    let asked = asked.map(|node| async move { (can_tell(relay, &node, key, seen).await, node) });
-    let mut asked: FuturesUnordered<_> = asked.collect();
+    let mut checks: FuturesUnordered<_> = relay
+        .nodes
+        .callable()
+        .into_iter()
+        .map(|node| async move { (is_null_conclusive(relay, &node, key, seen).await, node) })
+        .collect();
 
-    while let Some((is_able, node)) = asked.next().await {
-        if is_able
+    while let Some((is_conclusive, node)) = checks.next().await {
+        if is_conclusive
             && let Ok(reply) = relay.call(&node, &call.text, seen).await
             && reply.status.is_success()
             && reply.head.is_none_or(|head| relay.nodes.show(&node, head))
@@ -96,7 +101,7 @@ async fn ask_again(relay: &Relay, call: &Call, key: Key, seen: &HeadMark) -> Rep
     }
 
     let message = match key {
-        Key::Transaction(_) => INDEXING.to_owned(),
+        Key::Transaction(_) => INDEXING_MESSAGE.to_owned(),
         Key::Block(hash) => format!(
             "block {hash} is not known: no node with all of the chain's blocks answers; retry later"
         ),
@@ -105,9 +110,10 @@ async fn ask_again(relay: &Relay, call: &Call, key: Key, seen: &HeadMark) -> Rep
     Reply::refused(call.id.as_deref(), &error.into())
 }
 
-/// Whether `null` from a node is true: it has every block that counts, or it knows the hash. A
-/// transaction is then pending, perhaps in that pool only, or a block has no such item.
-async fn can_tell(relay: &Relay, node: &Arc<Node>, key: Key, seen: &HeadMark) -> bool {
+/// Returns whether `null` from a node is conclusive: the node has every block that the chain is
+/// meant to keep, or it knows the hash. In the second case, `null` means that the transaction is
+/// pending, perhaps only in that node's pool, or that the block has no such item.
+async fn is_null_conclusive(relay: &Relay, node: &Arc<Node>, key: Key, seen: &HeadMark) -> bool {
     // A node may have become ready since the last poll.
     let is_ready = async || {
         let probe = relay.client.probe(node).await;

@@ -7,11 +7,14 @@ use std::sync::{
 
 use crate::outbox::Outbox;
 
-/// So many concurrent reads go alone: merging would save little, and make them wait for each other.
+/// Up to this many concurrent reads are sent individually. Merging would save little, and make them
+/// wait for each other.
 pub(crate) const FEW_READS: usize = 4;
-/// Most outboxes for the reads of one node: as many batches as the largest node executes at one time.
+/// The maximum number of lanes (outboxes for reads) per node: as many batches as the largest node
+/// executes at one time.
 const MAX_LANES: usize = 4;
-/// Reads that go alone for each deferred one. If all calls are expensive, only one in nine is sent twice.
+/// How many reads are sent individually after a node defers a merged read as too expensive. If all
+/// calls are expensive, only one in nine is sent twice.
 const BACK_OFF_READS: usize = 8;
 
 /// Counts the cheap reads under way.
@@ -41,49 +44,56 @@ impl Drop for ReadGuard<'_> {
     }
 }
 
-/// The outboxes for the reads of one node. A batch runs on one thread, so a node with more cores has more lanes.
+/// The outboxes for the reads of one node. A batch runs on one thread, so a node with more cores
+/// has more lanes.
 #[derive(Debug)]
 pub(crate) struct ReadLanes {
     outboxes: [Arc<Outbox>; MAX_LANES],
-    /// Lanes in use; none for a node of an earlier release.
-    open: AtomicUsize,
-    turn: AtomicUsize,
-    /// Reads that go alone before the next one is merged.
-    back_off: AtomicUsize,
+    /// The number of lanes in use. It is 0 for a node of a release that cannot merge reads.
+    open_lanes: AtomicUsize,
+    round_robin_counter: AtomicUsize,
+    /// How many more reads are sent individually before merging resumes.
+    remaining_back_off_reads: AtomicUsize,
 }
 
 impl ReadLanes {
     pub(crate) fn closed() -> Self {
         Self {
             outboxes: std::array::from_fn(|_| Outbox::for_reads()),
-            open: AtomicUsize::new(0),
-            turn: AtomicUsize::new(0),
-            back_off: AtomicUsize::new(0),
+            open_lanes: AtomicUsize::new(0),
+            round_robin_counter: AtomicUsize::new(0),
+            remaining_back_off_reads: AtomicUsize::new(0),
         }
     }
 
     /// Records how many batches the node executes at one time.
     pub(crate) fn set_open(&self, count: usize) {
-        self.open.store(count.min(MAX_LANES), Relaxed);
+        self.open_lanes.store(count.min(MAX_LANES), Relaxed);
     }
 
     /// Returns the outbox for the next read; `None` if the read goes alone.
     pub(crate) fn choose(&self) -> Option<&Arc<Outbox>> {
-        let left = self.back_off.load(Relaxed);
-        if left > 0 {
-            // After a lost race, one more read goes alone.
-            let _ = self
-                .back_off
-                .compare_exchange(left, left - 1, Relaxed, Relaxed);
+        let remaining = self.remaining_back_off_reads.load(Relaxed);
+        if remaining > 0 {
+            // Losing this race is harmless: one more read is sent individually.
+            let _ = self.remaining_back_off_reads.compare_exchange(
+                remaining,
+                remaining - 1,
+                Relaxed,
+                Relaxed,
+            );
             return None;
         }
-        let turn = self.turn.fetch_add(1, Relaxed);
-        self.outboxes
-            .get(turn.checked_rem(self.open.load(Relaxed))?)
+
+        let counter = self.round_robin_counter.fetch_add(1, Relaxed);
+        // `checked_rem` returns `None` if no lane is open.
+        let lane = counter.checked_rem(self.open_lanes.load(Relaxed))?;
+        self.outboxes.get(lane)
     }
 
     /// Records that a merged read has to be sent again.
     pub(crate) fn note_deferred(&self) {
-        self.back_off.fetch_add(BACK_OFF_READS, Relaxed);
+        self.remaining_back_off_reads
+            .fetch_add(BACK_OFF_READS, Relaxed);
     }
 }

@@ -13,7 +13,7 @@ use prometheus_client::{
 
 use crate::nodes::Nodes;
 
-/// Metrics and what writes them.
+/// The gateway's metrics, and the registry that encodes them.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Mutex<Registry>,
@@ -26,32 +26,32 @@ pub(crate) struct Series {
     /// Requests of clients.
     pub(crate) requests: Counter,
     /// Calls that were made again at another node.
-    pub(crate) repeated: Counter,
+    pub(crate) retried_calls: Counter,
     /// Requests that no node answered.
-    pub(crate) unanswered: Counter,
+    pub(crate) unanswered_requests: Counter,
     /// Times that a node stopped answering.
-    pub(crate) lost: Counter,
+    pub(crate) lost_nodes: Counter,
     /// Current warnings.
     pub(crate) warnings: Gauge<u64, AtomicU64>,
-    /// Whether the old node passed its last check.
+    /// Whether the source of old history (`HISTORY_URL`) passed its last check.
     pub(crate) history_up: Gauge<u64, AtomicU64>,
-    durations: Histogram,
-    nodes: Gauge<u64, AtomicU64>,
-    resident: Gauge<u64, AtomicU64>,
+    request_seconds: Histogram,
+    callable_nodes: Gauge<u64, AtomicU64>,
+    resident_bytes: Gauge<u64, AtomicU64>,
 }
 
 impl Default for Series {
     fn default() -> Self {
         Self {
             requests: Counter::default(),
-            repeated: Counter::default(),
-            unanswered: Counter::default(),
-            lost: Counter::default(),
-            durations: Histogram::new(CALL_BUCKETS),
-            nodes: Gauge::default(),
+            retried_calls: Counter::default(),
+            unanswered_requests: Counter::default(),
+            lost_nodes: Counter::default(),
+            request_seconds: Histogram::new(CALL_BUCKETS),
+            callable_nodes: Gauge::default(),
             warnings: Gauge::default(),
             history_up: Gauge::default(),
-            resident: Gauge::default(),
+            resident_bytes: Gauge::default(),
         }
     }
 }
@@ -103,17 +103,17 @@ impl Series {
             (
                 "axolotl_gateway_repeated_calls_total",
                 "Calls retried on another node",
-                &self.repeated,
+                &self.retried_calls,
             ),
             (
                 "axolotl_gateway_unanswered_requests_total",
                 "Requests that no node answered",
-                &self.unanswered,
+                &self.unanswered_requests,
             ),
             (
                 "axolotl_gateway_lost_nodes_total",
                 "Times a node stopped responding",
-                &self.lost,
+                &self.lost_nodes,
             ),
         ];
         for (name, help, counter) in counters {
@@ -123,20 +123,20 @@ impl Series {
             "axolotl_gateway_request_seconds",
             &[],
             "Request duration, including the wait for a node",
-            self.durations.clone(),
+            self.request_seconds.clone(),
         );
         catalog.gauge(
             "axolotl_gateway_nodes",
             &[],
             "Nodes that respond and have caught up",
-            self.nodes.clone(),
+            self.callable_nodes.clone(),
         );
         self.declare_warnings(catalog);
         catalog.gauge(
             "axolotl_gateway_resident_memory_bytes",
             &[],
             "Resident memory of the process",
-            self.resident.clone(),
+            self.resident_bytes.clone(),
         );
     }
 
@@ -156,13 +156,13 @@ impl Series {
     }
 
     /// Records the duration of a request.
-    pub(crate) fn answered(&self, took: Duration) {
-        self.durations.observe(took.as_secs_f64());
+    pub(crate) fn answered(&self, duration: Duration) {
+        self.request_seconds.observe(duration.as_secs_f64());
     }
 }
 
 impl Metrics {
-    /// Adds the end of the gateway's certificate.
+    /// Adds the expiry time of the gateway's certificate.
     pub(crate) fn add_expiry(&self, expiry: &Expiry) {
         let mut registry = self.registry.lock();
         expiry.declare(&mut Catalog::new(&mut registry));
@@ -181,9 +181,10 @@ impl Metrics {
 
     /// Returns the text form with current values.
     pub(crate) fn text(&self, nodes: &Nodes) -> String {
-        self.nodes.set(nodes.count() as u64);
-        let resident = proc_fs::resident_bytes(std::process::id());
-        self.resident.set(resident.unwrap_or(0));
+        self.callable_nodes.set(nodes.count() as u64);
+        let resident_bytes = proc_fs::resident_bytes(std::process::id());
+        self.resident_bytes.set(resident_bytes.unwrap_or(0));
+
         let registry = self.registry.lock();
         let mut text = String::new();
         encode(&mut text, &registry).expect("writing to a String does not fail");

@@ -19,27 +19,29 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{merging::ReadLanes, outbox::Outbox};
 
-/// Most nodes: as many as a chain may have validators, and as many observers.
+/// The maximum number of nodes: as many as a chain may have validators, plus as many observers.
 pub(crate) const MAX_NODES: usize = 256;
-/// Nodes that must have a head before the gateway holds on to it: a single one may lie.
+/// How many nodes must reach a head for it to be confirmed. A single node may lie.
 const CONFIRMING_NODES: usize = 2;
-/// Time for a second node to get there: blocks are final, so others have one within a second, if the chain runs at all.
+/// How long a second node has to confirm a head. Blocks are final, so the other nodes have a block
+/// within a second if the chain runs at all.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What identifies a node, and where it may be found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeEndpoints {
-    /// Label, or the address where nothing else is known.
+    /// The node's label, or its address if nothing else is known.
     pub(crate) name: String,
-    /// JSON-RPC addresses of the node, the one to try first in front.
+    /// JSON-RPC addresses of the node, in the order in which they are tried.
     pub(crate) urls: Vec<String>,
-    /// libp2p peer id, where a registry names it. Another node that answers at an address is not this one.
+    /// The libp2p peer id, if a registry lists it. It reveals when another node has taken over one
+    /// of the addresses.
     pub(crate) peer_id: Option<String>,
-    /// Whether the node never votes: reads go there first.
+    /// Whether the node never votes. Observers are preferred for reads.
     pub(crate) is_observer: bool,
 }
 
-/// A node.
+/// A node, and what the gateway has observed about it.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) place: NodeEndpoints,
@@ -48,16 +50,17 @@ pub(crate) struct Node {
     /// Address at which the node answers and has caught up; `None` while it does not.
     address: watch::Sender<Option<Arc<str>>>,
     head: Mutex<HeadMark>,
-    /// Lowest height from which on the node holds every block, as its last status says.
-    oldest: AtomicU64,
-    holds_all: AtomicBool,
-    /// Has shown a head that no other node has got to. Until one does, its heads do not count.
+    /// The height from which the node holds every block, according to its last status.
+    oldest_height: AtomicU64,
+    has_full_history: AtomicBool,
+    /// Whether the node has reported a head that no other node reached in time. Its heads are not
+    /// trusted until another node confirms them.
     is_doubted: AtomicBool,
-    /// Whether what the node takes gets into a block: one that has just started reaches no other yet.
+    /// Whether transactions that the node accepts get into blocks. A node that has just started is
+    /// not ready, because it is not connected to any other yet.
     is_ready: AtomicBool,
     was_ready: AtomicBool,
-    /// Calls under way.
-    calls: AtomicUsize,
+    calls_in_flight: AtomicUsize,
     answered_at: Mutex<Option<Instant>>,
 }
 
@@ -69,31 +72,32 @@ impl Node {
             lanes: ReadLanes::closed(),
             address: watch::Sender::new(None),
             head: Mutex::default(),
-            oldest: AtomicU64::new(0),
-            holds_all: AtomicBool::new(true),
+            oldest_height: AtomicU64::new(0),
+            has_full_history: AtomicBool::new(true),
             is_doubted: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),
-            calls: AtomicUsize::new(0),
+            calls_in_flight: AtomicUsize::new(0),
             answered_at: Mutex::default(),
         })
     }
 
-    /// Returns where the node is to be called; `None` while it cannot be.
+    /// Returns the address at which to call the node, or `None` while it is not callable.
     pub(crate) fn address(&self) -> Option<Arc<str>> {
         self.address.borrow().clone()
     }
 
-    /// Records that the node can be called at an address, or that it cannot. Returns whether that is news.
+    /// Records that the node can be called at an address, or that it cannot. Returns whether the
+    /// address changed.
     pub(crate) fn set_address(&self, address: Option<Arc<str>>) -> bool {
         self.address.send_if_modified(|current| {
-            let is_news = *current != address;
+            let has_changed = *current != address;
             *current = address;
-            is_news
+            has_changed
         })
     }
 
-    /// Whether transactions that the node takes get into blocks, as its last status says.
+    /// Returns whether transactions that the node takes get into blocks, as its last status says.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Relaxed)
     }
@@ -104,9 +108,9 @@ impl Node {
         self.was_ready.fetch_or(is_ready, Ordering::Relaxed);
     }
 
-    /// Whether this gateway has ever seen the node ready. Otherwise it may be far behind without
-    /// knowing, like the successor of validators that are all down, and a gateway that has just
-    /// started has no head to hold it to.
+    /// Returns whether this gateway has ever seen the node ready. A node that never was may be far
+    /// behind without knowing, like the replacement for validators that are all down. A gateway
+    /// that has just started knows no head by which it could notice that.
     pub(crate) fn was_ready(&self) -> bool {
         self.was_ready.load(Ordering::Relaxed)
     }
@@ -127,21 +131,22 @@ impl Node {
         self.head().raise_to(head);
     }
 
-    /// Records the lowest height from which on the node holds every block.
+    /// Records the height from which the node holds every block.
     pub(crate) fn set_oldest(&self, height: Height, origin: Origin) {
-        self.holds_all
+        self.has_full_history
             .store(origin.is_history_complete(height), Ordering::Relaxed);
-        self.oldest.store(height.0, Ordering::Relaxed);
+        self.oldest_height.store(height.0, Ordering::Relaxed);
     }
 
-    /// Returns the lowest height from which on the node holds every block.
+    /// Returns the height from which the node holds every block.
     pub(crate) fn oldest(&self) -> Height {
-        Height(self.oldest.load(Ordering::Relaxed))
+        Height(self.oldest_height.load(Ordering::Relaxed))
     }
 
-    /// Whether the node has the whole chain: it has dropped no blocks, and has fetched those before it joined.
+    /// Returns whether the node has the whole chain: it has pruned no blocks, and has fetched the
+    /// blocks from before it joined.
     pub(crate) fn holds_all(&self) -> bool {
-        self.holds_all.load(Ordering::Relaxed)
+        self.has_full_history.load(Ordering::Relaxed)
     }
 
     /// Returns when the node last answered a call.
@@ -150,52 +155,55 @@ impl Node {
     }
 
     /// Counts a call until the guard is dropped.
-    pub(crate) fn begin_call(self: &Arc<Self>) -> Calling {
-        self.calls.fetch_add(1, Ordering::Relaxed);
-        Calling(Arc::clone(self))
+    pub(crate) fn begin_call(self: &Arc<Self>) -> CallGuard {
+        self.calls_in_flight.fetch_add(1, Ordering::Relaxed);
+        CallGuard(Arc::clone(self))
     }
 }
 
-/// A call under way.
+/// Counts a call to a node as in flight until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Calling(Arc<Node>);
+pub(crate) struct CallGuard(Arc<Node>);
 
-impl Drop for Calling {
+impl Drop for CallGuard {
     fn drop(&mut self) {
-        self.0.calls.fetch_sub(1, Ordering::Relaxed);
+        self.0.calls_in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// What more than one node says about the head.
 #[derive(Debug, Default)]
 struct HeadAgreement {
-    /// The newest head that enough nodes have; `None` where one of two nodes may just as well be stuck.
-    head: Option<HeadMark>,
-    awaited: Option<Awaited>,
+    /// The newest head that [`CONFIRMING_NODES`] nodes have reached. It is `None` with two nodes or
+    /// fewer, because the node that is behind may simply be stuck.
+    confirmed_head: Option<HeadMark>,
+    pending_confirmation: Option<PendingConfirmation>,
 }
 
-/// A head that a client was shown, to which other nodes should get.
+/// A head that a client was shown, and that other nodes are expected to reach.
 #[derive(Clone, Copy, Debug)]
-struct Awaited {
-    head: HeadMark,
-    /// Where enough nodes were when it was noted.
-    common: HeadMark,
-    /// When that was; of two nodes, when the other one was last seen there.
-    since: Instant,
+struct PendingConfirmation {
+    shown_head: HeadMark,
+    /// The result of [`common_head`] when the wait started.
+    initial_common_head: HeadMark,
+    /// When the wait started. With two nodes, when the slower node was last seen at
+    /// `initial_common_head`.
+    waiting_since: Instant,
 }
 
-/// All nodes.
+/// All nodes that the gateway knows.
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
     list: RwLock<Arc<[Arc<Node>]>>,
     /// The newest head that any client was shown.
-    shown: watch::Sender<HeadMark>,
-    witnessed: Mutex<HeadAgreement>,
+    shown_head: watch::Sender<HeadMark>,
+    head_agreement: Mutex<HeadAgreement>,
     /// The lowest block that the chain is meant to keep, once that is known.
-    floor: RwLock<Option<HistoryFloor>>,
-    turn: AtomicUsize,
-    /// Changes whenever a node can be called again.
-    returned: watch::Sender<u64>,
+    history_floor: RwLock<Option<HistoryFloor>>,
+    /// Spreads reads over nodes that are equally suitable.
+    round_robin_counter: AtomicUsize,
+    /// Incremented whenever a node becomes callable, which wakes the requests that wait for a node.
+    nodes_found: watch::Sender<u64>,
 }
 
 impl Nodes {
@@ -204,33 +212,37 @@ impl Nodes {
         Arc::clone(&self.list.read())
     }
 
-    /// Takes over a list of places: nodes that are in it already stay as they are. Returns those that are gone.
+    /// Replaces the list of nodes, and returns the nodes that were removed. A node whose endpoints
+    /// are unchanged keeps its state.
     pub(crate) fn follow(&self, places: impl Iterator<Item = NodeEndpoints>) -> Vec<Arc<Node>> {
-        let known = self.all();
-        let of = |place: NodeEndpoints| {
-            let mut same = known.iter().filter(|node| node.place == place);
-            same.next().cloned().unwrap_or_else(|| Node::new(place))
+        let old_nodes = self.all();
+        let reuse_or_create = |endpoints: NodeEndpoints| {
+            let existing = old_nodes.iter().find(|node| node.place == endpoints);
+            existing.cloned().unwrap_or_else(|| Node::new(endpoints))
         };
-        let list: Arc<[Arc<Node>]> = places.take(MAX_NODES).map(of).collect();
-        let is_gone = |node: &&Arc<Node>| !list.iter().any(|other| Arc::ptr_eq(node, other));
-        let gone = known.iter().filter(is_gone).cloned().collect();
-        *self.list.write() = list;
-        gone
+        let new_nodes: Arc<[Arc<Node>]> = places.take(MAX_NODES).map(reuse_or_create).collect();
+
+        let is_removed =
+            |node: &&Arc<Node>| !new_nodes.iter().any(|other| Arc::ptr_eq(node, other));
+        let removed_nodes = old_nodes.iter().filter(is_removed).cloned().collect();
+
+        *self.list.write() = new_nodes;
+        removed_nodes
     }
 
     /// Records the lowest block that the chain is meant to keep.
     pub(crate) fn set_floor(&self, floor: Option<HistoryFloor>) {
-        *self.floor.write() = floor;
+        *self.history_floor.write() = floor;
     }
 
-    /// Whether a node lacks old blocks that the chain is meant to keep, so that a hash which it
-    /// does not know may be in them.
+    /// Returns whether a node lacks old blocks that the chain is meant to keep, so that a hash
+    /// which it does not know may be in them.
     pub(crate) fn lacks_history(&self, node: &Node) -> bool {
         if node.holds_all() {
             return false;
         }
 
-        let floor = *self.floor.read();
+        let floor = *self.history_floor.read();
         let head = Height(node.head().height());
         floor.is_some_and(|floor| node.oldest() > floor.at(head))
     }
@@ -240,131 +252,151 @@ impl Nodes {
         node.note_head(head);
         if node.set_address(Some(address.into())) {
             tracing::info!(node = %node.place.name, address = url_secrets::shown(address), height = head.height(), "node is responding");
-            self.returned.send_modify(|count| *count += 1);
+            self.nodes_found.send_modify(|count| *count += 1);
         }
     }
 
     /// Returns the newest head that any client was shown.
     pub(crate) fn shown(&self) -> HeadMark {
-        *self.shown.borrow()
+        *self.shown_head.borrow()
     }
 
-    /// Whether clients may remember a head that one node reports: all other nodes have to reach it before they answer them.
-    /// One far ahead of the others is not credible, nor is an epoch that no second node has reported.
+    /// Returns whether clients may remember a head that one node reports. The other nodes would
+    /// have to reach that head before they answer those clients. A head is not credible if it is
+    /// far ahead of the other nodes, or in an epoch that no second node has reported.
     pub(crate) fn is_credible(&self, head: &HeadMark) -> bool {
         let is_near = |common: HeadMark| {
             head.epoch() <= common.epoch()
                 && head.height() <= common.height().saturating_add(MAX_LAG)
         };
-        let reviewed = self.witnessed.lock().head;
-        // A second node may have reported it since the last review.
-        reviewed.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
+        let confirmed_head = self.head_agreement.lock().confirmed_head;
+
+        // Check the current heads too: a second node may have caught up since the last review.
+        confirmed_head.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
     }
 
     /// Returns whether an answer that a node gives at this head may be shown to clients.
-    fn counts(&self, node: &Node, head: &HeadMark) -> bool {
+    fn trusts_head(&self, node: &Node, head: &HeadMark) -> bool {
         self.is_credible(head) && !node.is_doubted.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a node is ready, and its head counts. If no second node confirms that head,
-    /// clients are answered by the others, however old their blocks are.
+    /// Returns whether a node is ready and has a trusted head. If no second node confirms that
+    /// head, clients are answered by the others, however old their blocks are.
     pub(crate) fn has_current(&self) -> bool {
         self.all().iter().any(|node| {
-            // Copied, because `counts` locks the head of every node.
+            // Copied, because `trusts_head` locks the head of every node.
             let head = *node.head();
-            node.is_ready() && self.counts(node, &head)
+            node.is_ready() && self.trusts_head(node, &head)
         })
     }
 
-    /// Records the head of a node's answer, which counts if it is credible and the node is not doubted. Returns whether
-    /// later reads are held to it.
+    /// Records the head of a node's answer, and raises the shown head to it if it is trusted.
+    /// Returns whether later reads are guaranteed to be at least as new as this answer.
     pub(crate) fn show(&self, node: &Node, head: HeadMark) -> bool {
         node.note_head(head);
-        let counts = self.counts(node, &head);
+        let is_trusted = self.trusts_head(node, &head);
+
         let mut is_newer = false;
-        self.shown.send_if_modified(|shown| {
+        self.shown_head.send_if_modified(|shown| {
             is_newer = head.is_newer_than(shown);
-            if is_newer && counts {
+            if is_newer && is_trusted {
                 *shown = head;
             }
-            is_newer && counts
+            is_newer && is_trusted
         });
-        counts || !is_newer
+
+        is_trusted || !is_newer
     }
 
-    /// Compares what clients were shown with what the nodes have said by now. A head that only one has got to in time is given
-    /// up, since no other node could answer any more. Of two nodes the other one must have gone on meanwhile: it may be stuck.
+    /// Checks that a second node confirms the head that clients were shown.
+    ///
+    /// A head that is not confirmed within [`CONFIRMATION_TIMEOUT`] is abandoned, because otherwise
+    /// no other node could answer any more. With only two nodes, this also requires that the slower
+    /// node has made progress meanwhile, since that node may simply be stuck.
     pub(crate) fn review(&self, now: Instant) {
         let callable = self.callable();
         let Some(common) = common_head(&callable) else {
             return;
         };
-        let is_majority = callable.len() > CONFIRMING_NODES;
+        let can_outvote_one_node = callable.len() > CONFIRMING_NODES;
+
+        // A node is trusted again once its head is confirmed.
         let all = self.all();
         for node in all.iter().filter(|node| common.reaches(&node.head())) {
             node.is_doubted.store(false, Ordering::Relaxed);
         }
-        let mut witnessed = self.witnessed.lock();
-        witnessed.head = is_majority.then_some(common);
-        match witnessed.awaited {
-            Some(awaited) if !common.reaches(&awaited.head) => {
-                if !is_majority && common == awaited.common {
-                    let since = now;
-                    witnessed.awaited = Some(Awaited { since, ..awaited });
+
+        let mut agreement = self.head_agreement.lock();
+        agreement.confirmed_head = can_outvote_one_node.then_some(common);
+
+        match agreement.pending_confirmation {
+            Some(pending) if !common.reaches(&pending.shown_head) => {
+                let slower_node_may_be_stuck =
+                    !can_outvote_one_node && common == pending.initial_common_head;
+                if slower_node_may_be_stuck {
+                    agreement.pending_confirmation = Some(PendingConfirmation {
+                        waiting_since: now,
+                        ..pending
+                    });
                     return;
                 }
-                if now.saturating_duration_since(awaited.since) < CONFIRMATION_TIMEOUT {
+                if now.saturating_duration_since(pending.waiting_since) < CONFIRMATION_TIMEOUT {
                     return;
                 }
-                let head = awaited.head;
+
+                // Doubt the nodes that claim the unconfirmed head, and go back to the common head.
+                let head = pending.shown_head;
                 for node in all.iter().filter(|node| node.head().reaches(&head)) {
                     node.is_doubted.store(true, Ordering::Relaxed);
                     tracing::warn!(node = %node.place.name, %head, %common, "ignoring a head that no other node confirms");
                 }
-                witnessed.awaited = None;
-                self.shown.send_replace(common);
+                agreement.pending_confirmation = None;
+                self.shown_head.send_replace(common);
             }
+            // No head is waiting for confirmation, so start to wait for the current one.
             _ => {
-                witnessed.awaited = Some(Awaited {
-                    head: self.shown(),
-                    common,
-                    since: now,
+                agreement.pending_confirmation = Some(PendingConfirmation {
+                    shown_head: self.shown(),
+                    initial_common_head: common,
+                    waiting_since: now,
                 });
             }
         }
     }
 
-    /// Returns the newest head that any client was shown, and those after it as they come.
+    /// Subscribes to the newest head that any client was shown.
     pub(crate) fn follow_shown(&self) -> watch::Receiver<HeadMark> {
-        self.shown.subscribe()
+        self.shown_head.subscribe()
     }
 
-    /// Whether somebody waits for the next head.
+    /// Returns whether [`Self::follow_shown`] has any subscriber.
     pub(crate) fn has_followers(&self) -> bool {
-        self.shown.receiver_count() > 0
+        self.shown_head.receiver_count() > 0
     }
 
-    /// Returns the nodes that can be called, for a read at `seen` or later: those that are there already first, of these
-    /// the ready ones, then observers, then the one with the fewest calls.
+    /// Returns the callable nodes in the order for a read at `seen` or later. It prefers nodes that
+    /// have reached `seen`, then ready nodes, then observers, then nodes with few calls in flight.
     ///
     /// `seen` rises only with the answers that clients get. A cut-off observer would therefore keep
     /// all reads, at its last block, if readiness did not count.
     pub(crate) fn for_reads(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.callable();
         if !nodes.is_empty() {
-            let turn = self.turn.fetch_add(1, Ordering::Relaxed) % nodes.len();
-            nodes.rotate_left(turn);
+            let offset = self.round_robin_counter.fetch_add(1, Ordering::Relaxed) % nodes.len();
+            nodes.rotate_left(offset);
         }
+
         nodes.sort_by_cached_key(|node| {
             let is_behind = !node.head().reaches(seen);
-            let calls = node.calls.load(Ordering::Relaxed);
+            let calls = node.calls_in_flight.load(Ordering::Relaxed);
             (is_behind, !node.is_ready(), !node.place.is_observer, calls)
         });
         nodes
     }
 
-    /// As [`Self::for_reads`], those with the whole pool and the whole chain first: nobody looks for gaps within the answer to a
-    /// batch. The head counts last: a ready node is hardly behind, and waits for `seen` before it answers.
+    /// Orders nodes like [`Self::for_reads`], but puts nodes with the whole pool and the whole
+    /// chain first, because the answer to a batch is not searched for gaps. The head matters less:
+    /// a ready node is hardly behind, and waits for `seen` before it answers.
     pub(crate) fn for_batches(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.for_reads(seen);
         nodes.sort_by_cached_key(|node| {
@@ -374,22 +406,25 @@ impl Nodes {
         nodes
     }
 
-    /// As [`Self::for_batches`], those with the oldest block first: the others answer with a shorter history.
+    /// Orders nodes like [`Self::for_batches`], but prefers the nodes with the oldest blocks,
+    /// because the others answer with a shorter history.
     pub(crate) fn for_histories(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.for_reads(seen);
         nodes.sort_by_cached_key(|node| (!node.is_ready(), node.oldest()));
         nodes
     }
 
-    /// As [`Self::for_reads`], ready ones first: the others may not have synced their pool.
+    /// Orders nodes like [`Self::for_reads`], but puts ready nodes first, because the others may
+    /// not have synced their pool.
     pub(crate) fn for_pool(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.for_reads(seen);
         nodes.sort_by_cached_key(|node| !node.is_ready());
         nodes
     }
 
-    /// Returns the nodes that can be called, for what concerns the pending transactions of an account: the same one first
-    /// while it is ready, at every gateway (rendezvous hashing, Thaler and Ravishankar 1998).
+    /// Returns the callable nodes in the order for calls about an account's pending transactions.
+    /// Every gateway puts the same node first for as long as that node is ready (rendezvous
+    /// hashing, Thaler and Ravishankar 1998).
     pub(crate) fn for_account(&self, account: &Address) -> Vec<Arc<Node>> {
         let mut nodes = self.callable();
         nodes.sort_by_cached_key(|node| {
@@ -400,7 +435,8 @@ impl Nodes {
         nodes
     }
 
-    /// Returns the nodes in an order that is stable for one follower: observers first, which spares the validators.
+    /// Returns the nodes in an order that is stable for one follower: observers first, which spares
+    /// the validators.
     pub(crate) fn for_follower(&self, follower: &impl Hash) -> Vec<Arc<Node>> {
         let mut nodes = self.callable();
         nodes.sort_by_cached_key(|node| {
@@ -423,36 +459,44 @@ impl Nodes {
 
     /// Returns the nodes that can be called.
     pub(crate) fn callable(&self) -> Vec<Arc<Node>> {
-        let all = self.all();
-        let callable = all.iter().filter(|node| node.address.borrow().is_some());
-        callable.cloned().collect()
+        self.all()
+            .iter()
+            .filter(|node| node.address.borrow().is_some())
+            .cloned()
+            .collect()
     }
 
-    /// Waits until a node can be called again, at most this long.
-    pub(crate) async fn wait_for_one(&self, limit: Duration) {
-        let mut returned = self.returned.subscribe();
+    /// Waits until a node is callable, for at most `max_wait`.
+    pub(crate) async fn wait_for_one(&self, max_wait: Duration) {
+        let mut nodes_found = self.nodes_found.subscribe();
         if self.callable().is_empty() {
-            // Whether one returned is seen by the caller, who asks for the list.
-            let _ = timeout(limit, returned.changed()).await;
+            // The result is not needed, because the caller fetches the list of nodes again.
+            let _ = timeout(max_wait, nodes_found.changed()).await;
         }
     }
 }
 
-/// Sorts nodes that are to be asked for an old block: those with the oldest one first, but those behind `seen` last.
+/// Sorts nodes for the lookup of an old block: the longest history first, except that nodes behind
+/// `seen` come last.
 pub(crate) fn sort_by_oldest(nodes: &mut [Arc<Node>], seen: &HeadMark) {
     nodes.sort_by_cached_key(|node| (!node.head().reaches(seen), node.oldest()));
 }
 
-/// Returns the newest head that enough of these nodes have; `None` without nodes.
+/// Returns the newest head that [`CONFIRMING_NODES`] of `nodes` have reached, or all of them if
+/// there are fewer. Returns `None` without nodes.
 fn common_head(nodes: &[Arc<Node>]) -> Option<HeadMark> {
     let heads: Vec<HeadMark> = nodes.iter().map(|node| *node.head()).collect();
-    let enough = heads.len().min(CONFIRMING_NODES);
+    let required_count = heads.len().min(CONFIRMING_NODES);
     let is_common = |head: &HeadMark| {
-        let there = heads.iter().filter(|other| other.reaches(head));
-        there.take(enough).count() == enough
+        let confirmations = heads.iter().filter(|other| other.reaches(head));
+        confirmations.take(required_count).count() == required_count
     };
-    let common = heads.iter().copied().filter(is_common);
-    common.reduce(|newest, head| if head.reaches(&newest) { head } else { newest })
+
+    heads
+        .iter()
+        .copied()
+        .filter(is_common)
+        .reduce(|newest, head| if head.reaches(&newest) { head } else { newest })
 }
 
 #[cfg(test)]
@@ -521,19 +565,19 @@ mod tests {
     fn a_ready_node_is_not_current_while_no_other_confirms_its_head() {
         let nodes = four();
         let all = nodes.all();
-        let begun = Instant::now();
+        let start = Instant::now();
         assert!(!nodes.has_current());
 
         all[0].set_ready(true);
         nodes.show(&all[0], head(50));
-        nodes.review(begun);
+        nodes.review(start);
         assert!(nodes.has_current(), "others may still get there");
 
-        nodes.review(begun + CONFIRMATION_TIMEOUT);
+        nodes.review(start + CONFIRMATION_TIMEOUT);
         assert!(!nodes.has_current(), "clients are back at block 7");
 
         all[1].note_head(head(50));
-        nodes.review(begun + CONFIRMATION_TIMEOUT);
+        nodes.review(start + CONFIRMATION_TIMEOUT);
         assert!(nodes.has_current());
 
         all[0].note_head(head(50 + MAX_LAG + 1));
@@ -558,7 +602,8 @@ mod tests {
         all[0].note_head(head(8));
         sort_by_oldest(&mut order, &head(8));
         assert_eq!(names(&order), ["node1", "node4", "node2", "node3"]);
-        // A successor that has shown the newest head still comes after the nodes with the whole answer.
+        // A successor that has shown the newest head still comes after the nodes with the whole
+        // answer.
         assert_eq!(
             names(&nodes.for_histories(&head(8))),
             ["node4", "node2", "node3", "node1"]
@@ -572,9 +617,9 @@ mod tests {
     fn a_head_that_only_one_node_shows_does_not_keep_the_others_from_answering() {
         let nodes = four();
         let all = nodes.all();
-        let begun = Instant::now();
-        let after = |seconds| begun + Duration::from_secs(seconds);
-        nodes.review(begun);
+        let start = Instant::now();
+        let after = |seconds| start + Duration::from_secs(seconds);
+        nodes.review(start);
         assert!(!nodes.show(&all[0], head(7 + MAX_LAG + 1)));
         assert_eq!(nodes.shown(), HeadMark::default(), "too far ahead");
 
@@ -614,16 +659,16 @@ mod tests {
     fn of_two_nodes_the_one_that_is_stuck_does_not_take_the_head_back() {
         let nodes = four();
         nodes.follow([place("node1", false), place("node2", false)].into_iter());
-        let (all, begun) = (nodes.all(), Instant::now());
+        let (all, start) = (nodes.all(), Instant::now());
         nodes.show(&all[0], head(500));
         for seconds in [0, 10, 20] {
-            nodes.review(begun + Duration::from_secs(seconds));
+            nodes.review(start + Duration::from_secs(seconds));
             assert_eq!(nodes.shown(), head(500));
         }
         all[1].note_head(head(8));
-        nodes.review(begun + Duration::from_secs(21));
+        nodes.review(start + Duration::from_secs(21));
         assert_eq!(nodes.shown(), head(500), "it may catch up now");
-        nodes.review(begun + Duration::from_secs(23));
+        nodes.review(start + Duration::from_secs(23));
         assert_eq!(nodes.shown(), head(8), "it goes on, and does not get there");
     }
 
@@ -648,7 +693,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_list_keeps_what_is_known() {
+    fn a_new_node_list_keeps_the_state_of_unchanged_nodes() {
         let nodes = four();
         let (first, last) = (nodes.all()[0].clone(), nodes.all()[3].clone());
         let gone = nodes.follow([place("node1", false), place("node5", false)].into_iter());

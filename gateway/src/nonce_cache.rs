@@ -1,7 +1,8 @@
 //! Tracks which clients may hold a cached nonce.
 //!
-//! ethers reuses the answer to `eth_getTransactionCount` for 250 ms. A script that gets its receipt sooner signs its next
-//! transaction with the same nonce, so its receipt is held back until that answer has expired.
+//! ethers reuses the answer to `eth_getTransactionCount` for 250 ms. A script that gets its receipt
+//! sooner signs its next transaction with the same nonce, so its receipt is held back until that
+//! answer has expired.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,14 +15,16 @@ use axum::http::{
     header::{ACCEPT_ENCODING, USER_AGENT},
 };
 
-/// Most reads that are remembered: 65,000 a second, at the default delay.
+/// The maximum number of remembered reads. It suffices for 65,000 a second, at the default delay.
 const MAX_READS: usize = 16_384;
 
-/// Returns whether the client that sent these headers may cache nonces. An unknown one may.
+/// Returns whether the client that sent these headers may cache nonces. An unknown client is
+/// assumed to cache them.
 pub(crate) fn may_cache(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT);
     match agent.and_then(|agent| agent.to_str().ok()) {
-        // Node.js's `fetch`, which viem uses. ethers can be made to use it too, and then sets this encoding.
+        // Node.js's `fetch`, which viem uses. ethers can be made to use it too, and then sets this
+        // encoding.
         Some("node" | "undici") => headers
             .get(ACCEPT_ENCODING)
             .is_some_and(|encoding| encoding == "gzip"),
@@ -34,11 +37,11 @@ pub(crate) fn may_cache(headers: &HeaderMap) -> bool {
 #[derive(Debug)]
 pub(crate) struct NonceReads {
     ttl: Duration,
-    last: HashMap<Address, Instant>,
-    order: VecDeque<(Instant, Address)>,
-    /// Time of the newest read that was dropped. It stands in for all of them, so an overflow delays receipts rather than
-    /// showing them early.
-    dropped: Option<Instant>,
+    last_read_at: HashMap<Address, Instant>,
+    reads_by_age: VecDeque<(Instant, Address)>,
+    /// The time of the newest read that was dropped. It applies to every account without an entry,
+    /// so an overflow delays receipts rather than showing them early.
+    newest_dropped_read_at: Option<Instant>,
 }
 
 impl NonceReads {
@@ -46,32 +49,38 @@ impl NonceReads {
     pub(crate) fn new(ttl: Duration) -> Self {
         Self {
             ttl,
-            last: HashMap::new(),
-            order: VecDeque::new(),
-            dropped: None,
+            last_read_at: HashMap::new(),
+            reads_by_age: VecDeque::new(),
+            newest_dropped_read_at: None,
         }
     }
 
     /// Records a read of an account's nonce.
     pub(crate) fn insert(&mut self, now: Instant, account: Address) {
-        self.last.insert(account, now);
-        self.order.push_back((now, account));
-        while let Some(&(at, oldest)) = self.order.front()
-            && (at + self.ttl <= now || self.order.len() > MAX_READS)
+        self.last_read_at.insert(account, now);
+        self.reads_by_age.push_back((now, account));
+
+        while let Some(&(read_at, oldest_account)) = self.reads_by_age.front()
+            && (read_at + self.ttl <= now || self.reads_by_age.len() > MAX_READS)
         {
-            self.order.pop_front();
-            if self.last.get(&oldest) == Some(&at) {
-                self.last.remove(&oldest);
-                self.dropped = Some(at);
+            self.reads_by_age.pop_front();
+            // Keep the account's entry if a later read has replaced this one.
+            if self.last_read_at.get(&oldest_account) == Some(&read_at) {
+                self.last_read_at.remove(&oldest_account);
+                self.newest_dropped_read_at = Some(read_at);
             }
         }
     }
 
     /// Returns how much longer a client may reuse a nonce of this account.
     pub(crate) fn cached_for(&self, now: Instant, account: &Address) -> Duration {
-        let read = self.last.get(account).copied().or(self.dropped);
-        read.map_or(Duration::ZERO, |at| {
-            (at + self.ttl).saturating_duration_since(now)
+        let read = self
+            .last_read_at
+            .get(account)
+            .copied()
+            .or(self.newest_dropped_read_at);
+        read.map_or(Duration::ZERO, |read_at| {
+            (read_at + self.ttl).saturating_duration_since(now)
         })
     }
 }
@@ -115,7 +124,7 @@ mod tests {
             reads.insert(start + ms(300), account);
         }
         assert_eq!(
-            (reads.order.len(), reads.last.len()),
+            (reads.reads_by_age.len(), reads.last_read_at.len()),
             (MAX_READS, MAX_READS)
         );
         assert_eq!(reads.cached_for(start + ms(400), &bob), ms(150));

@@ -1,7 +1,9 @@
-//! Merges the transactions, or the reads, that clients send to one node at the same time into one request.
+//! Merges the transactions, or the reads, that clients send to one node at the same time into one
+//! request.
 //!
-//! A request costs gateway and node more than a call in it. A send to an idle node leaves at once, and sends that
-//! arrive meanwhile share the next request. The calls of one send stay together and in order.
+//! A request costs gateway and node more than a call in it. A send to an idle node leaves at once,
+//! and sends that arrive meanwhile share the next request. The calls of one send stay together and
+//! in order.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -16,17 +18,19 @@ use tokio::{
 
 use crate::reply::{Reply, Silence};
 
-/// Most calls in one request. Their answers, even as errors, fit a reply that is read whole.
+/// The maximum number of calls in one request. Their answers, even as errors, fit a reply that is
+/// read whole.
 pub(crate) const MAX_CALLS: usize = 128;
-/// Longest id of such a call, bytes: the answer repeats it.
+/// The longest id of a call in a shared request. It is bounded because the answer repeats the id.
 const MAX_ID_BYTES: usize = 64;
-/// Longest wait for the request before, and the time for which sends gather after a shared request. A client that waits
-/// for each answer never causes one.
+/// How long transactions wait for the previous request at most, and how long they gather after a
+/// shared request. A single client that waits for each answer never causes a shared request.
 const GATHER_INTERVAL: Duration = Duration::from_millis(10);
-/// Longest wait of reads for the request before: the time that a node gives one.
+/// How long reads wait for the previous request at most: the time that a node gives such a request.
 const READ_TURN_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// Returns whether a call may share a request with others. A notification may not: answers are matched by position.
+/// Returns whether a call may share a request with others. A notification may not: answers are
+/// matched by position.
 pub(crate) fn fits(id: Option<&str>, text: &[u8]) -> bool {
     text.len() <= MAX_CALL_BYTES && id.is_some_and(|id| id.len() <= MAX_ID_BYTES)
 }
@@ -36,7 +40,7 @@ type Outcomes = Vec<Result<Reply, Silence>>;
 
 /// A request that has not left yet.
 #[derive(Debug, Default)]
-struct Gathered {
+struct QueuedRequest {
     calls: Vec<Bytes>,
     /// The newest head that one of the clients has seen.
     seen: HeadMark,
@@ -47,10 +51,10 @@ struct Gathered {
 /// What an outbox carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum OutboxKind {
-    /// These wait for a block anyway, so they gather for [`GATHER_INTERVAL`] under load.
+    /// Transactions wait for a block anyway, so they gather for [`GATHER_INTERVAL`] under load.
     #[default]
     Transactions,
-    /// These leave as soon as the request before is answered.
+    /// Reads are sent as soon as the previous request is answered.
     Reads,
 }
 
@@ -70,14 +74,14 @@ impl OutboxKind {
     }
 }
 
-/// The sends that wait for one node. The budget for bodies bounds them.
+/// The sends that wait for one node. The memory budget for request bodies bounds them.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     kind: OutboxKind,
     /// Held by the request under way.
     turn: tokio::sync::Mutex<()>,
-    /// Oldest first, with one task for each.
-    waiting: Mutex<VecDeque<Gathered>>,
+    /// The requests that have not been sent, oldest first. Each has a task that sends it.
+    queued_requests: Mutex<VecDeque<QueuedRequest>>,
 }
 
 impl Outbox {
@@ -99,29 +103,38 @@ impl Outbox {
         F: Future<Output = Outcomes> + Send + 'static,
     {
         // Reads come here only under load, when others are about to follow.
-        let is_first = self.kind == OutboxKind::Transactions && self.waiting.lock().is_empty();
+        let is_first =
+            self.kind == OutboxKind::Transactions && self.queued_requests.lock().is_empty();
         if is_first && let Ok(_turn) = self.turn.try_lock() {
             return request(calls, seen).await;
         }
-        let (count, (answer, outcomes)) = (calls.len(), oneshot::channel());
+
+        // Join the newest queued request, or queue another one.
+        let count = calls.len();
+        let (outcome_sender, outcome_receiver) = oneshot::channel();
         {
-            let mut waiting = self.waiting.lock();
-            let has_room = |last: &Gathered| last.calls.len() + count <= self.kind.max_calls();
-            if !waiting.back().is_some_and(has_room) {
-                waiting.push_back(Gathered::default());
-                // A task of its own: this client may hang up.
+            let mut queued_requests = self.queued_requests.lock();
+            let has_room = |last: &QueuedRequest| last.calls.len() + count <= self.kind.max_calls();
+            if !queued_requests.back().is_some_and(has_room) {
+                queued_requests.push_back(QueuedRequest::default());
+                // Use a separate task, because this client may hang up while others still wait.
                 tokio::spawn(Arc::clone(self).send_oldest(request));
             }
-            let last = waiting.back_mut().expect("one was there, or was added");
+
+            let last = queued_requests
+                .back_mut()
+                .expect("one was there, or was added");
             last.calls.extend(calls);
             last.seen.raise_to(seen);
-            last.sends.push((count, answer));
+            last.sends.push((count, outcome_sender));
         }
-        // The task is dropped only when the runtime shuts down.
-        let lost = |_| (0..count).map(|_| Err(Silence::Lost)).collect();
-        outcomes.await.unwrap_or_else(lost)
+
+        // The sending task is dropped only when the runtime shuts down.
+        let all_lost = |_| (0..count).map(|_| Err(Silence::Lost)).collect();
+        outcome_receiver.await.unwrap_or_else(all_lost)
     }
 
+    /// Sends the oldest queued request when its turn comes, and distributes the outcomes.
     async fn send_oldest<F>(self: Arc<Self>, request: impl FnOnce(Vec<Bytes>, HeadMark) -> F)
     where
         F: Future<Output = Outcomes>,
@@ -130,18 +143,23 @@ impl Outbox {
             // Lets the reads join that have arrived on other connections.
             tokio::task::yield_now().await;
         }
-        // A slow request, or a connection that hangs, must not hold up the others.
+
+        // Limit the wait: a slow request, or a connection that hangs, must not hold up the others.
         let turn = timeout(self.kind.turn_timeout(), self.turn.lock()).await;
-        let oldest = self.waiting.lock().pop_front();
-        let Gathered { calls, seen, sends } = oldest.expect("each task has a request");
-        let (next, is_shared) = (Instant::now() + GATHER_INTERVAL, sends.len() > 1);
+        let oldest = self.queued_requests.lock().pop_front();
+        let QueuedRequest { calls, seen, sends } = oldest.expect("each task has a request");
+        let gather_until = Instant::now() + GATHER_INTERVAL;
+        let is_shared = sends.len() > 1;
+
         let mut outcomes = request(calls, seen).await.into_iter();
-        for (count, answer) in sends {
-            // Its client may be gone.
-            let _ = answer.send(outcomes.by_ref().take(count).collect());
+        for (count, outcome_sender) in sends {
+            // The client of this send may have hung up.
+            let _ = outcome_sender.send(outcomes.by_ref().take(count).collect());
         }
+
+        // Under load, keep the turn for a while, so that more transactions share the next request.
         if self.kind == OutboxKind::Transactions && is_shared && turn.is_ok() {
-            sleep_until(next).await;
+            sleep_until(gather_until).await;
         }
     }
 }

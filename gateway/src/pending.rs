@@ -1,8 +1,9 @@
 //! New transactions of the pool, for subscriptions to `newPendingTransactions`.
 //!
-//! They are no part of the chain, so there is nothing from which a subscription could continue. While any client waits for
-//! them, one task polls a filter for whole transactions at one node, and makes another one when that node fails. Those that
-//! entered the pool meanwhile are not reported.
+//! They are no part of the chain, so there is nothing from which a subscription could continue.
+//! While any client waits for them, one task polls a filter for whole transactions at one node, and
+//! installs another filter when that node fails. Transactions that entered the pool meanwhile are
+//! not reported.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,14 +24,16 @@ use crate::{
     reply::{Refused, Reply, items, transaction_hash},
 };
 
-/// Interval at which the node is asked. It gives up to 1,000 transactions at one time, so 20,000 a second.
-const POLL: Duration = Duration::from_millis(50);
+/// The interval at which the filter is polled. A poll returns up to 1,000 transactions, which makes
+/// 20,000 a second.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for one poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a node that made no filter.
-const PAUSE: Duration = Duration::from_millis(250);
-/// Transactions that wait for a client: some seconds of a busy chain. A client that is further behind is disconnected.
-const MAX_WAITING: usize = 16_384;
+/// The pause after a failure to install the filter.
+const INSTALL_RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How many transactions may be queued for a subscriber: some seconds of a busy chain. A client
+/// that is further behind is disconnected.
+const MAX_QUEUED_TRANSACTIONS: usize = 16_384;
 
 /// A filter for pending transactions at one node.
 pub(crate) struct PoolFilter {
@@ -41,16 +44,18 @@ pub(crate) struct PoolFilter {
 impl PoolFilter {
     /// Installs a filter for full transactions or their hashes, at any node.
     pub(crate) async fn install(relay: &Relay, full: bool) -> Result<Self, Refused> {
-        let make = request("1", "eth_newPendingTransactionFilter", &json!([full]));
+        let install_call = request("1", "eth_newPendingTransactionFilter", &json!([full]));
         let Relayed { reply, node, .. } = relay
-            .relay_to(&make, &Route::Read, &HeadMark::default())
+            .relay_to(&install_call, &Route::Read, &HeadMark::default())
             .await;
-        let made = node.zip(reply.successful()?.value());
-        let (node, id) = made.ok_or_else(|| Refused::failed("no node created the filter"))?;
+
+        let installed = node.zip(reply.successful()?.value());
+        let (node, id) = installed.ok_or_else(|| Refused::failed("no node created the filter"))?;
         Ok(Self { node, id })
     }
 
-    /// Returns what is new, as the answer to the call `id`; `None` when the filter or its node is gone.
+    /// Returns the new transactions as the answer to the call `id`, or `None` when the filter or
+    /// its node is gone.
     pub(crate) async fn poll(&self, relay: &Relay, id: &str) -> Option<Reply> {
         self.call(relay, id, "eth_getFilterChanges").await
     }
@@ -73,7 +78,7 @@ pub(crate) struct PendingTransaction {
 pub(crate) struct PendingFeed {
     relay: Relay,
     memory: Arc<AnswerBudget>,
-    new: OnDemand<Arc<PendingTransaction>>,
+    subscribers: OnDemand<Arc<PendingTransaction>>,
 }
 
 impl PendingFeed {
@@ -81,7 +86,7 @@ impl PendingFeed {
         Arc::new(Self {
             relay,
             memory,
-            new: OnDemand::new(MAX_WAITING),
+            subscribers: OnDemand::new(MAX_QUEUED_TRANSACTIONS),
         })
     }
 
@@ -90,32 +95,36 @@ impl PendingFeed {
         self: &Arc<Self>,
     ) -> broadcast::Receiver<Arc<PendingTransaction>> {
         let start = || drop(tokio::spawn(Arc::clone(self).run()));
-        self.new.subscribe(start).await
+        self.subscribers.subscribe(start).await
     }
 
     /// Polls a node as long as somebody waits for transactions.
     async fn run(self: Arc<Self>) {
-        while self.new.is_wanted() {
+        while self.subscribers.is_wanted() {
             let Ok(filter) = PoolFilter::install(&self.relay, true).await else {
-                sleep(PAUSE).await;
+                sleep(INSTALL_RETRY_INTERVAL).await;
                 continue;
             };
-            self.new.set_ready(true);
+
+            self.subscribers.set_ready(true);
             while let Ok(Some(reply)) = timeout(POLL_TIMEOUT, filter.poll(&self.relay, "1")).await {
                 self.broadcast(reply).await;
-                sleep(POLL).await;
-                if !self.new.is_wanted() {
+                sleep(POLL_INTERVAL).await;
+                if !self.subscribers.is_wanted() {
                     // If this fails, the filter expires at the node.
                     filter.call(&self.relay, "1", "eth_uninstallFilter").await;
                     return;
                 }
             }
-            self.new.set_ready(false);
-            sleep(POLL).await;
+
+            // The filter or its node is gone, so install another filter.
+            self.subscribers.set_ready(false);
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Passes on the transactions of a poll, as far as memory allows: nobody can be promised all of them.
+    /// Passes on the transactions of a poll, as far as memory allows. Subscribers have no guarantee
+    /// of getting every pending transaction.
     async fn broadcast(&self, reply: Reply) -> Option<()> {
         let answer = reply.collect(&self.memory).await.ok()?;
         for json in items(&answer)?.ok()? {
@@ -124,7 +133,7 @@ impl PendingFeed {
                 _memory: self.memory.hold(json.get().len()).ok()?,
                 json: json.to_owned(),
             };
-            self.new.send(Arc::new(tx)).then_some(())?;
+            self.subscribers.send(Arc::new(tx)).then_some(())?;
         }
         Some(())
     }

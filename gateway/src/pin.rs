@@ -47,9 +47,11 @@ impl Pin {
         fs::create_dir_all(directory)?;
         let path = directory.join(FILE_NAME);
         let temporary = path.with_extension("tmp");
+
         let mut file = File::create(&temporary)?;
         file.write_all(&serde_json::to_vec_pretty(self)?)?;
         file.sync_all()?;
+
         fs::rename(temporary, path)?;
         File::open(directory)?.sync_all()
     }

@@ -14,9 +14,11 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::{client::Client, config::Config, gateway::Gateway, http, pin::Pin, watch::Watch};
 
-/// Fewest threads: parsing a large batch keeps one busy for tens of milliseconds.
+/// The minimum number of worker threads. Parsing a large batch keeps one thread busy for tens of
+/// milliseconds.
 const MIN_THREADS: usize = 2;
-/// Longest idle time between requests, and time for the head of one: as long as a node has for an answer.
+/// The longest idle time between requests, and the time limit for a request's headers. It equals
+/// the time that a node has for an answer.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest time in which a client reads nothing of its answer, as at a node.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -27,19 +29,23 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    // The usual limit is meant for programs without clients; if it stays, fewer find a place.
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    let _ = setrlimit(Resource::Nofile, files);
+
+    // Raise the limit on open files, whose default is too low for a server. If that fails, the
+    // gateway only serves fewer clients.
+    let mut open_file_limit = getrlimit(Resource::Nofile);
+    open_file_limit.current = open_file_limit.maximum;
+    let _ = setrlimit(Resource::Nofile, open_file_limit);
+
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.max(MIN_THREADS))
         .enable_all()
         .build();
-    let ended = runtime
+
+    let outcome = runtime
         .map_err(anyhow::Error::from)
         .and_then(|runtime| runtime.block_on(serve(config)));
-    match ended {
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("the gateway exited: {}", error_chain(error.as_ref()));
@@ -49,11 +55,12 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
 }
 
 async fn serve(config: Config) -> anyhow::Result<()> {
-    let requested = signals::stop_requested()?;
+    let stop_requested = signals::stop_requested()?;
     let tls = config.tls.clone();
     let address = config.listen;
-    let listener = http_server::bind(address).map_err(|error| taken(address, &error))?;
+    let listener = http_server::bind(address).map_err(|error| listen_error(address, &error))?;
     let address = listener.local_addr()?;
+
     let pin = config
         .data_dir
         .as_deref()
@@ -64,20 +71,23 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let client = Client::new(config.trust.clone(), config.node_token.clone(), genesis)
         .context("the HTTP client")?;
     let gateway = Gateway::new(&config, client).context("the HTTP client for HISTORY_URL")?;
+
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }
-    let exists = |method: &str| routing(method).is_some();
     if let Some(tokens) = &config.access.token {
         gateway.relay.metrics.add_tokens(tokens.metrics());
     }
     gateway.relay.metrics.add_refusals(&config.access.refusals);
-    tokio::spawn(config.access.clone().keep_current(exists));
+
+    let is_known_method = |method: &str| routing(method).is_some();
+    tokio::spawn(config.access.clone().keep_current(is_known_method));
     if let Some(tokens) = &config.node_token {
-        tokio::spawn(tokens.clone().keep_current(exists));
+        tokio::spawn(tokens.clone().keep_current(is_known_method));
     }
     let stop = gateway.closing.clone();
     tokio::spawn(log_files::rotate_own());
+
     let server = HttpServer {
         name: "gateway",
         connections: gateway.connections.clone(),
@@ -86,18 +96,21 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let scheme = if tls.is_some() { "https" } else { "http" };
     tracing::info!(%address, "clients find the chain at {scheme}://{address}");
-    let probed = gateway.clone();
-    let _watchdog = Watchdog::start(move || std::future::ready(probed.relay.nodes.count()));
+
+    let watched_gateway = gateway.clone();
+    let _watchdog =
+        Watchdog::start(move || std::future::ready(watched_gateway.relay.nodes.count()));
     let expiry = tls.as_ref().map(|tls| tls.expiry().clone());
     let watch = Watch::new(gateway.clone(), &config, pin, expiry.unwrap_or_default());
     let watching = tokio::spawn(watch.run());
+
     let routes = http::routes(gateway);
     let serving = match tls {
         Some(tls) => server.serve_tls(listener, tls, routes, stop.clone()),
         None => server.serve(listener, routes, stop.clone()),
     };
     let stopped = async {
-        requested.await;
+        stop_requested.await;
         let delay = config.stop_delay;
         if !delay.is_zero() {
             tracing::info!(
@@ -107,11 +120,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         }
         stop.cancel();
     };
+
     tokio::join!(serving, stopped);
     watching.await.context("watching the nodes")
 }
 
-fn taken(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
+/// Returns the error for a failure to listen on `address`, with advice for the operator.
+fn listen_error(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
     let advice = match error.kind() {
         ErrorKind::AddrNotAvailable => "BIND_ADDR is not an address of this machine",
         ErrorKind::PermissionDenied => {

@@ -27,9 +27,9 @@ use crate::{
     submit::Submission,
 };
 
-/// A receipt that is asked for soon after its transaction is waited for until the transaction has this age: clients that
-/// are answered "not yet" ask again only after seconds (ethers: 4 s).
-const RECEIPT_WAIT: Duration = Duration::from_secs(1);
+/// A call for a receipt waits until the transaction is this old, rather than return `null`. Clients
+/// that get `null` ask again only after seconds (ethers: 4 s).
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long `eth_sendRawTransactionSync` waits by default, as at a node with default settings.
 const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The longest wait that a client can ask for: a node's time for a whole request.
@@ -43,7 +43,7 @@ pub(crate) struct Receipts {
 }
 
 impl Receipts {
-    /// `delay` is how long clients cache a nonce.
+    /// Creates the handler of receipts. `delay` is how long clients cache a nonce.
     pub(crate) fn new(blocks: Arc<BlockReader>, delay: Duration) -> Self {
         let nonce_reads = (!delay.is_zero()).then(|| Mutex::new(NonceReads::new(delay)));
         Self {
@@ -56,8 +56,9 @@ impl Receipts {
         Some(self.nonce_reads.as_ref()?.lock())
     }
 
-    /// Records which nonces a client with a cache reads. Its send restarts the delay: ethers reads the block number beside
-    /// it, and would count no confirmation with that in its cache.
+    /// Records which nonces a client with a cache reads. A send during the delay restarts the
+    /// delay: ethers reads the block number along with the send, and would count no confirmation
+    /// while that number is in its cache.
     pub(crate) fn note_nonce_reads(&self, calls: &[Call]) {
         for call in calls {
             let (account, is_read) = match (&call.kind, call.nonce_account()) {
@@ -65,6 +66,7 @@ impl Receipts {
                 (_, Some(account)) => (account, true),
                 (_, None) => continue,
             };
+
             let now = Instant::now();
             if let Some(mut reads) = self.nonce_reads()
                 && (is_read || !reads.cached_for(now, &account).is_zero())
@@ -74,7 +76,8 @@ impl Receipts {
         }
     }
 
-    /// Returns when a recent transaction was sent, and how much longer its sender's nonce may be cached.
+    /// Returns when a recent transaction was sent, and how much longer its sender's nonce may be
+    /// cached.
     fn recent(&self, relay: &Relay, hash: &B256) -> Option<(Instant, Duration)> {
         let now = Instant::now();
         let (sender, sent_at) = relay.sent().origin(now, hash)?;
@@ -98,15 +101,20 @@ impl Receipts {
         let Some((sent_at, cached_for)) = self.recent(relay, hash) else {
             return lookups::answer(relay, call, &Route::Read, seen).await;
         };
+
+        // Hold the receipt back until the client's cached nonce has expired.
         if may_cache_nonces && !cached_for.is_zero() {
             sleep(cached_for).await;
         }
-        let (deadline, is_answer) = (sent_at + RECEIPT_WAIT, |reply: &Reply| !reply.is_null());
+
+        let deadline = sent_at + RECEIPT_TIMEOUT;
+        let is_answer = |reply: &Reply| !reply.is_null();
         self.read_until(relay, &call.text, seen, deadline, is_answer)
             .await
     }
 
-    /// Answers `eth_sendRawTransactionSync` with a plain send and reads, so that each step can fail over.
+    /// Answers `eth_sendRawTransactionSync` with a plain send and reads, so that each step can fail
+    /// over.
     pub(crate) async fn send_and_wait(
         &self,
         relay: &Relay,
@@ -117,16 +125,19 @@ impl Receipts {
         let params = call.positional()?;
         params.at_most(2)?;
         let Data(raw) = params.required(0)?;
-        let time = match params.optional(1)? {
+        let max_wait = match params.optional(1)? {
             None | Some(Count(0)) => SYNC_TIMEOUT,
             Some(Count(ms)) => Duration::from_millis(ms).min(MAX_SYNC_TIMEOUT),
         };
-        let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
+        let id = call.id.as_deref().unwrap_or("null");
+        let deadline = Instant::now() + max_wait;
+
         let text = request(id, "eth_sendRawTransaction", &json!([raw]));
         let submission = Submission::new(relay, Some(id), &text, sent, call.ticket.as_deref());
         let reply = submission.send(seen, false).await;
         admission::settle(call, &reply);
         reply.successful()?;
+
         let read = request(id, "eth_getTransactionReceipt", &json!([sent.hash]));
         // The transaction is accepted: a failed read must not look like a refusal.
         let is_receipt = |reply: &Reply| {
@@ -135,9 +146,11 @@ impl Receipts {
         let reply = self
             .read_until(relay, &read, seen, deadline, is_receipt)
             .await;
-        match is_receipt(&reply) {
-            true => Ok(reply),
-            false => Err(RpcError::not_mined(sent.hash, time).into()),
+
+        if is_receipt(&reply) {
+            Ok(reply)
+        } else {
+            Err(RpcError::not_mined(sent.hash, max_wait).into())
         }
     }
 
@@ -150,7 +163,7 @@ impl Receipts {
         deadline: Instant,
         is_done: impl Fn(&Reply) -> bool,
     ) -> Reply {
-        // Followed before the first read, so that no block is missed.
+        // Subscribe to heads before the first read, so that no block is missed.
         let mut heads = self.blocks.follow_head();
         loop {
             let shown = *heads.borrow_and_update();

@@ -37,39 +37,41 @@ use crate::{
     sent::{GOSSIP_TIME, SentTable},
 };
 
-/// Longest time for which a request waits while no node can be called: a node that is started again is back by then.
+/// How long a request waits while no node is callable. A restarted node is back within this time.
 pub(crate) const NODE_WAIT: Duration = Duration::from_secs(5);
-/// Longest wait for a node with the whole answer, while others could give a part of it.
-const WHOLE_ANSWER_WAIT: Duration = Duration::from_secs(3);
+/// How long to keep retrying a node that has the complete answer, before falling back to nodes that
+/// may have only a part of it.
+const COMPLETE_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before the nodes are asked once more after none of them answered.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-const AWAITS_ROOM: &str =
+const AWAITING_POOL_ROOM_MESSAGE: &str =
     "accepted transactions are waiting for room in the pool of another node; try again";
 
 /// Which nodes may answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// Any, one after the other.
+    /// A read. Any node may answer, and they are tried in turn.
     Read,
-    /// The same for a read that may share a request with others.
+    /// Like `Read`, but the call may share a request with other reads.
     CheapRead,
-    /// The same for several reads in one body.
+    /// Like `Read`, for several reads in one body.
     Batch,
-    /// The first that answers, even if it lacks the block: it only checks a call about the old chain.
+    /// The first node that answers, even if it lacks the block. The node only validates a call
+    /// about the old chain, which this chain continues.
     Validate,
-    /// Those that keep the index of transactions by address.
+    /// The nodes that index transactions by address.
     ByAddress,
-    /// Those that have synced their pool first.
+    /// A read of the txpool. Nodes that have synced their pool are tried first.
     Pool,
-    /// The node of this follower, then others.
+    /// The node that is assigned to this follower, then the others.
     Follower(B256),
-    /// Any, but only one.
+    /// Any node, without a retry.
     Once,
-    /// The node of this account, then others: a question about its pending transactions.
+    /// A read of an account's pending transactions: the account's node, then the others.
     Account(Address),
-    /// The same, but only a node that has all of its acknowledged transactions.
+    /// Like `Account`, but only a node that has all of the account's acknowledged transactions.
     NextNonce(Address),
-    /// The same for a transaction of the account.
+    /// A transaction: the node of its sender, then the others.
     Send {
         sender: Address,
         /// Whether the call [fits](crate::outbox::fits) into a request with others.
@@ -93,20 +95,21 @@ pub(crate) struct Upstream {
     pub(crate) metrics: Metrics,
     cheap_reads: ReadCount,
     sent: Mutex<SentTable>,
-    /// Held while the transactions of a failed node are handed to others; a question for a nonce waits for that.
-    rescue: tokio::sync::Mutex<()>,
+    /// Held while the transactions of a failed node are resubmitted to others. Requests for a nonce
+    /// wait for this lock.
+    failover_lock: tokio::sync::Mutex<()>,
     resubmissions: Resubmissions,
     /// Keeps concurrent calls from resending the same transactions.
-    catching_up: tokio::sync::Mutex<()>,
+    catch_up_lock: tokio::sync::Mutex<()>,
 }
 
 /// A handle for calling nodes, on behalf of one request or of the gateway itself.
 #[derive(Clone)]
 pub(crate) struct Relay {
     upstream: Arc<Upstream>,
-    /// The request, which nodes log too.
+    /// The id of the client's request, which nodes log too.
     pub(crate) request: Option<RequestId>,
-    /// Inside a follower, what takes all calls in place of `client`.
+    /// Inside a follower, the in-process node, which gets all calls in place of `client`.
     pub(crate) local: Option<Arc<dyn LocalNode>>,
 }
 
@@ -138,9 +141,9 @@ impl Relay {
             metrics,
             cheap_reads: ReadCount::default(),
             sent: Mutex::default(),
-            rescue: tokio::sync::Mutex::default(),
+            failover_lock: tokio::sync::Mutex::default(),
             resubmissions: Resubmissions::default(),
-            catching_up: tokio::sync::Mutex::default(),
+            catch_up_lock: tokio::sync::Mutex::default(),
         });
         Self {
             upstream,
@@ -153,9 +156,9 @@ impl Relay {
         self.sent.lock()
     }
 
-    /// Waits until other nodes have what a failed one accepted.
+    /// Waits until the transactions that a failed node accepted have been resubmitted to others.
     pub(crate) async fn rescued(&self) {
-        drop(self.rescue.lock().await);
+        drop(self.failover_lock.lock().await);
     }
 
     /// Passes a body on; `seen` is the newest head that its client was shown.
@@ -163,15 +166,21 @@ impl Relay {
         self.relay_to(body, route, seen).await.reply
     }
 
-    /// As [`Self::relay`]; also says how the answer came about.
+    /// Passes a body on like [`Self::relay`], and also returns how the answer came about.
+    ///
+    /// Each round tries the nodes in the order of the route, until one gives a usable answer. If
+    /// none does, the best fallback is returned, or another round starts, for up to [`NODE_WAIT`].
     pub(crate) async fn relay_to(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Relayed {
         let mut may_have_arrived = false;
         let deadline = Instant::now() + NODE_WAIT;
-        let whole_until = Instant::now() + WHOLE_ANSWER_WAIT;
+        let complete_answer_deadline = Instant::now() + COMPLETE_ANSWER_TIMEOUT;
+
         loop {
-            let mut refused: Option<(Reply, Arc<Node>)> = None;
-            // An answer at a head that does not count: the client's next read could be older.
-            let mut ahead: Option<(Reply, Arc<Node>)> = None;
+            // The fallbacks of this round. An answer at an untrusted head is only a fallback
+            // because the client's next read could be older.
+            let mut best_refusal: Option<(Reply, Arc<Node>)> = None;
+            let mut untrusted_answer: Option<(Reply, Arc<Node>)> = None;
+
             let nodes = match route {
                 Route::Read | Route::CheapRead | Route::Validate | Route::Once => {
                     self.nodes.for_reads(seen)
@@ -189,54 +198,61 @@ impl Relay {
                     self.nodes.for_account(account)
                 }
             };
+
             let mut nodes = nodes.into_iter();
             while let Some(node) = nodes.next() {
-                // A node with the whole answer is asked again, rather than one with a part of it.
-                let behind = refused.iter().filter(|(reply, _)| is_behind(reply));
-                if Instant::now() < whole_until
-                    && ahead
+                // If an earlier node has the complete answer and this node may not, end the round,
+                // so that the earlier node is asked again.
+                let lagging_refusal = best_refusal.iter().filter(|(reply, _)| is_behind(reply));
+                let should_retry_earlier_node = Instant::now() < complete_answer_deadline
+                    && untrusted_answer
                         .iter()
-                        .chain(behind)
-                        .any(|(_, earlier)| knows_more(earlier, &node, route))
-                {
+                        .chain(lagging_refusal)
+                        .any(|(_, earlier)| knows_more(earlier, &node, route));
+                if should_retry_earlier_node {
                     break;
                 }
+
                 match self
                     .attempt(&node, body, route, seen, &mut may_have_arrived)
                     .await
                 {
                     Ok(reply)
-                        if is_left_to_others(&reply, route)
+                        if should_try_other_nodes(&reply, route)
                             || self.may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
                         may_have_arrived |= is_unconfirmed(&reply);
                         if matches!(route, Route::Read | Route::CheapRead | Route::Pool) {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
-                        // A node that is behind says less than any other, and one without the index less than one with it.
-                        let says_less = |(earlier, _): &(Reply, Arc<Node>)| {
+
+                        // Keep the most informative refusal. That of a lagging node says the least,
+                        // followed by that of a node without the address index.
+                        let is_less_informative = |(earlier, _): &(Reply, Arc<Node>)| {
                             let lacks_index = is_refused_for(earlier, &[NO_ADDRESS_INDEX]);
                             is_behind(earlier) || (lacks_index && !is_behind(&reply))
                         };
-                        if refused.as_ref().is_none_or(says_less) {
-                            refused = Some((reply, node));
+                        if best_refusal.as_ref().is_none_or(is_less_informative) {
+                            best_refusal = Some((reply, node));
                         }
                     }
                     Ok(reply) => {
-                        let counts = reply.head.is_none_or(|head| self.nodes.show(&node, head));
-                        if counts || matches!(route, Route::Once | Route::Send { .. }) {
+                        let may_show = reply.head.is_none_or(|head| self.nodes.show(&node, head));
+                        let must_not_repeat = matches!(route, Route::Once | Route::Send { .. });
+                        if may_show || must_not_repeat {
                             return Relayed {
                                 reply,
                                 node: Some(node),
                                 may_have_arrived,
                             };
                         }
-                        ahead = Some((reply, node));
+                        untrusted_answer = Some((reply, node));
                     }
                     Err(silence) => {
                         tracing::debug!(node = %node.place.name, %silence, "a call was not answered");
 
-                        // A single connection may break while the node is fine.
+                        // Probe the node before giving it up: a single connection may break while
+                        // the node is fine.
                         if !matches!(silence, Silence::Lost)
                             && !matches!(
                                 self.client.probe(&node).await,
@@ -247,19 +263,26 @@ impl Relay {
                         }
                     }
                 }
+
                 if matches!(route, Route::Once) {
                     break;
                 }
-                self.metrics.repeated.inc();
+                self.metrics.retried_calls.inc();
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            let is_last = left.is_zero() || *route == Route::Once;
-            // The only node with the newest block may just have failed. A mark that only the client knows is not waited for.
-            let may_catch_up = !is_last && self.nodes.shown().reaches(seen);
-            let is_provisional =
-                ahead.is_some() || refused.as_ref().is_some_and(|(reply, _)| is_behind(reply));
-            if let Some((reply, node)) = ahead.or(refused)
-                && !(may_catch_up && is_provisional)
+
+            let remaining_time = deadline.saturating_duration_since(Instant::now());
+            let is_last_round = remaining_time.is_zero() || *route == Route::Once;
+
+            // The only node with the newest block may just have failed, so give the others time to
+            // catch up. Do not wait for a head that only the client knows.
+            let may_catch_up = !is_last_round && self.nodes.shown().reaches(seen);
+            let is_provisional = untrusted_answer.is_some()
+                || best_refusal
+                    .as_ref()
+                    .is_some_and(|(reply, _)| is_behind(reply));
+            let should_retry = may_catch_up && is_provisional;
+            if let Some((reply, node)) = untrusted_answer.or(best_refusal)
+                && !should_retry
             {
                 return Relayed {
                     reply,
@@ -267,22 +290,24 @@ impl Relay {
                     may_have_arrived,
                 };
             }
-            if is_last {
-                self.metrics.unanswered.inc();
+
+            if is_last_round {
+                self.metrics.unanswered_requests.inc();
                 return Relayed {
                     reply: Reply::no_node(),
                     node: None,
                     may_have_arrived,
                 };
             }
+
             sleep(ROUND_PAUSE).await;
-            self.nodes.wait_for_one(left).await;
+            self.nodes.wait_for_one(remaining_time).await;
         }
     }
 
-    /// Whether the node found nothing, and another one has older blocks that count: those of the
-    /// whole chain, or any that the chain is meant to keep. A node that never had a block knows
-    /// nothing of its transactions.
+    /// Returns whether `node` answered `null` while one of `others` has relevant older blocks: the
+    /// whole chain, or any blocks that the chain is meant to keep. A node that never had a block
+    /// knows nothing of its transactions.
     fn may_be_elsewhere(
         &self,
         reply: &Reply,
@@ -318,7 +343,8 @@ impl Relay {
             .await
     }
 
-    /// Calls a node on a route. `may_have_arrived` is set if the body may have taken effect without a confirmation.
+    /// Calls a node on a route. `may_have_arrived` is set if the body may have taken effect without
+    /// a confirmation.
     async fn attempt(
         &self,
         node: &Arc<Node>,
@@ -333,17 +359,19 @@ impl Relay {
             sender: account, ..
         } = route
         {
-            let lacks_some = match self.catch_up(node, account, seen).await? {
+            let lacks_transactions = match self.catch_up(node, account, seen).await? {
                 Some(refusal) if is_behind(&refusal) => return Ok(refusal),
                 refusal => refusal.is_some(),
             };
-            // The node would hand out the nonce of an acknowledged transaction again.
+
+            // A node that lacks an acknowledged transaction would hand out its nonce again.
             if matches!(route, Route::NextNonce(_))
-                && (lacks_some || self.resubmissions.has(account))
+                && (lacks_transactions || self.resubmissions.has(account))
             {
-                return Ok(Reply::unavailable(AWAITS_ROOM));
+                return Ok(Reply::unavailable(AWAITING_POOL_ROOM_MESSAGE));
             }
         }
+
         let reply = match route {
             Route::Send {
                 may_share: true, ..
@@ -369,23 +397,26 @@ impl Relay {
         call: &Bytes,
         seen: &HeadMark,
     ) -> Result<Reply, Silence> {
-        let read = self.cheap_reads.begin();
-        // The request names one head for all. Others are not to wait for one that only this client knows, and a mark of
-        // no chain would replace theirs.
-        let may_merge = read.is_one_of_many
+        let read_guard = self.cheap_reads.begin();
+
+        // A merged request names one head for all of its reads. The other clients must not wait
+        // for a head that only this client knows, and a mark of no chain would replace theirs.
+        let may_merge = read_guard.is_one_of_many
             && self.nodes.shown().reaches(seen)
             && self
                 .client
                 .genesis()
                 .is_some_and(|genesis| seen.is_of_chain(&genesis));
         if may_merge && let Some(outbox) = node.lanes.choose() {
-            let (relay, target) = (self.clone(), Arc::clone(node));
+            let relay = self.clone();
+            let target = Arc::clone(node);
             let request = move |calls: Vec<Bytes>, seen: HeadMark| {
                 Box::pin(async move {
                     let id = relay.request.as_ref();
                     relay.client.call_merged(&target, &calls, &seen, id).await
                 })
             };
+
             let outcome = outbox
                 .send(vec![call.clone()], *seen, request)
                 .await
@@ -395,11 +426,12 @@ impl Relay {
             }
             node.lanes.note_deferred();
         }
+
         self.call(node, call, seen).await
     }
 
-    /// Sends transactions of these senders to one node, without failover. Returns the outcome of each; none if the node
-    /// did not take their earlier transactions.
+    /// Sends transactions of these senders to one node, without failover. Returns the outcome of
+    /// each call, or an empty list if the node did not take the senders' earlier transactions.
     pub(crate) async fn forward(
         &self,
         node: &Arc<Node>,
@@ -412,6 +444,7 @@ impl Relay {
                 return Vec::new();
             }
         }
+
         let outcomes = self.send(node, calls, seen).await;
         let replies = outcomes.iter().flatten().filter(|reply| !is_behind(reply));
         if let Some(head) = replies.rev().find_map(|reply| reply.head) {
@@ -432,23 +465,27 @@ impl Relay {
             return Box::pin(local.call_all(&calls, seen)).await;
         }
 
-        let (relay, target) = (self.clone(), Arc::clone(node));
-        // Boxed, or every relayed call would have room for it twice.
+        let relay = self.clone();
+        let target = Arc::clone(node);
+        // Box the future, or the future of every relayed call would reserve space for it twice.
         let request = move |calls: Vec<Bytes>, seen: HeadMark| {
             Box::pin(async move {
                 let id = relay.request.as_ref();
                 relay.client.call_all(&target, &calls, &seen, id).await
             })
         };
-        // A head that only this client knows may never come, and others are not to wait for it.
-        match self.nodes.shown().reaches(seen) {
-            true => node.outbox.send(calls, *seen, request).await,
-            false => request(calls, *seen).await,
+
+        // A head that only this client knows may never come, so do not share the request with
+        // clients that would then wait for that head too.
+        if self.nodes.shown().reaches(seen) {
+            node.outbox.send(calls, *seen, request).await
+        } else {
+            request(calls, *seen).await
         }
     }
 
-    /// Sends a node those recent transactions of an account that other nodes accepted: gossip may be slower than the
-    /// client. Returns the node's reply if it is behind, busy or full.
+    /// Sends a node those recent transactions of an account that other nodes accepted: gossip may
+    /// be slower than the client. Returns the node's reply if it is behind, busy or full.
     async fn catch_up(
         &self,
         node: &Arc<Node>,
@@ -456,25 +493,30 @@ impl Relay {
         seen: &HeadMark,
     ) -> Result<Option<Reply>, Silence> {
         let name = &node.place.name;
-        let missing = || self.sent().missing_at(Instant::now(), account, name);
-        if missing().is_none() {
+        let missing_calls = || self.sent().missing_at(Instant::now(), account, name);
+        if missing_calls().is_none() {
             return Ok(None);
         }
+
         let resend = async {
-            let _turn = self.catching_up.lock().await;
-            let Some((calls, newest)) = missing() else {
+            // Check again under the lock, because a concurrent call may have resent them.
+            let _guard = self.catch_up_lock.lock().await;
+            let Some((calls, newest_sequence)) = missing_calls() else {
                 return Ok(None);
             };
+
             for call in calls.values() {
                 let reply = self.call(node, call, seen).await?;
                 if is_behind(&reply) || is_refused_for(&reply, &[FULL]) {
                     return Ok(Some(reply));
                 }
             }
-            self.sent().caught_up(account, name, newest);
+
+            self.sent().caught_up(account, name, newest_sequence);
             Ok(None)
         };
-        // By then gossip has done it.
+
+        // A timeout counts as success, because gossip has delivered the transactions by then.
         timeout(GOSSIP_TIME, Box::pin(resend))
             .await
             .unwrap_or(Ok(None))
@@ -483,13 +525,13 @@ impl Relay {
     /// Calls a method for the gateway's own use.
     ///
     /// # Errors
-    /// The node's error, or that none answers.
+    /// Returns the node's error, or an error if no node answers.
     pub(crate) async fn ask(&self, method: &str, params: &Value) -> Result<Value, Refused> {
         self.ask_at(method, params, &Route::Read, &self.nodes.shown())
             .await
     }
 
-    /// As [`Self::ask`], by this route and at this head or a later one.
+    /// Calls a method like [`Self::ask`], by the given route and at `seen` or a later head.
     pub(crate) async fn ask_at(
         &self,
         method: &str,
@@ -501,25 +543,30 @@ impl Relay {
         Ok(reply.successful()?.value().unwrap_or_default())
     }
 
-    /// Records that a node can no longer be called, and hands to others what it accepted within the last `time`: gossip
-    /// may not have spread it, and nobody reminds leaders of it any more. Nonces are given again afterwards.
-    pub(crate) async fn lose(&self, node: &Arc<Node>, time: Duration) {
-        let (relay, node) = (self.clone(), Arc::clone(node));
-        // A task of its own: the client whose call noticed it may hang up.
-        let rescued = tokio::spawn(async move { relay.rescue_from(&node, time).await });
-        if let Err(error) = rescued.await {
+    /// Marks a node as not callable, and resubmits the transactions that it accepted within the
+    /// last `lookback` to other nodes. Gossip may not have spread them, and no node reminds leaders
+    /// of them any more. Requests for nonces are answered again afterwards.
+    pub(crate) async fn lose(&self, node: &Arc<Node>, lookback: Duration) {
+        let relay = self.clone();
+        let node = Arc::clone(node);
+
+        // Use a separate task, because the client whose call noticed the failure may hang up.
+        let failover = tokio::spawn(async move { relay.fail_over_from(&node, lookback).await });
+        if let Err(error) = failover.await {
             tracing::error!(%error, "cannot resubmit the transactions of a failed node");
         }
     }
 
-    async fn rescue_from(&self, node: &Node, time: Duration) {
-        let _turn = self.rescue.lock().await;
-        if !node.set_address(None) {
+    async fn fail_over_from(&self, node: &Node, lookback: Duration) {
+        let _guard = self.failover_lock.lock().await;
+        let was_callable = node.set_address(None);
+        if !was_callable {
             return;
         }
         node.set_ready(false);
-        self.metrics.lost.inc();
-        let since = Instant::now().checked_sub(time);
+        self.metrics.lost_nodes.inc();
+
+        let since = Instant::now().checked_sub(lookback);
         let accepted = since.map_or_else(BTreeMap::new, |since| {
             self.sent().accepted_by(&node.place.name, since)
         });
@@ -532,7 +579,8 @@ impl Relay {
     }
 }
 
-/// Whether a merged read has to be sent again alone. A refusal of the whole batch may be due to another client's call.
+/// Returns whether a merged read has to be sent again alone. A refusal of the whole batch may be
+/// due to another client's call.
 fn is_deferred(outcome: &Result<Reply, Silence>) -> bool {
     match outcome {
         Ok(reply) => reply.text() == Some(DEFERRED),
@@ -540,12 +588,13 @@ fn is_deferred(outcome: &Result<Reply, Silence>) -> bool {
     }
 }
 
-/// Whether the node has not got to the head that the client has seen, or is busy.
+/// Returns whether the node has not reached the head that the client has seen, or is busy.
 fn is_behind(reply: &Reply) -> bool {
     reply.status == StatusCode::SERVICE_UNAVAILABLE
 }
 
-/// Whether `other` may lack a part of the answer that `node` has, and would not refuse for it.
+/// Returns whether `other` may lack a part of the answer that `node` has, and would not refuse for
+/// it.
 fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
     let has_more_pool = node.is_ready() && !other.is_ready();
     match route {
@@ -562,18 +611,18 @@ fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
     }
 }
 
-/// Whether the node may have pooled a transaction, but could not journal it.
+/// Returns whether the node may have pooled a transaction, but could not journal it.
 pub(crate) fn is_unconfirmed(reply: &Reply) -> bool {
     is_refused_for(reply, &[JOURNAL])
 }
 
-/// Whether another node may accept a transaction.
+/// Returns whether another node may accept a transaction.
 pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
     is_behind(reply) || is_refused_for(reply, &[JOURNAL, SET_ASIDE])
 }
 
-/// Whether another node may give a better answer.
-fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
+/// Returns whether another node may give a better answer.
+fn should_try_other_nodes(reply: &Reply, route: &Route) -> bool {
     let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
         Route::Follower(_) => &[BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED],
@@ -587,6 +636,7 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
 }
 
 fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {
-    let refusal = reply.refusal();
-    refusal.is_some_and(|refusal| reasons.contains(&refusal.reason()))
+    reply
+        .refusal()
+        .is_some_and(|refusal| reasons.contains(&refusal.reason()))
 }

@@ -22,14 +22,16 @@ use futures::{StreamExt, stream::BoxStream};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
 
-/// Answers up to this size are read to their end before they are passed on, so that a node may still fail meanwhile;
-/// larger ones pass through.
+/// Answers up to this size are read to their end before they are passed on, so that the call can
+/// still fail over if the node fails meanwhile. Larger answers are streamed.
 const MAX_WHOLE_BYTES: u64 = 64 << 10;
-/// Longest answer that the gateway collects if a proxy before a node sends it in chunks. It fits every budget.
+/// Longest answer that the gateway collects if a proxy in front of a node sends it in chunks. It
+/// fits every budget.
 const MAX_UNANNOUNCED_BYTES: usize = 12 << 20;
 /// Time for a node to send a large answer that the gateway reads itself.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest message of the gateway's own errors, bytes. Parsers quote their input, and no budget covers these answers.
+/// Longest message of the gateway's own errors, bytes. Parsers quote their input, and no budget
+/// covers these answers.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
 /// Why a call has no result: an error of the gateway, or a node's error as it was sent.
@@ -43,7 +45,7 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// As a node puts it.
+    /// Returns an error in the form in which a node sends it.
     pub(crate) fn new(code: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             code: code as i64,
@@ -52,7 +54,7 @@ impl Refused {
         }
     }
 
-    /// The parameters do not fit the method.
+    /// Returns the error for parameters that do not fit the method.
     pub(crate) fn invalid(error: impl Display) -> Self {
         Self::new(
             ErrorKind::InvalidParams,
@@ -60,12 +62,13 @@ impl Refused {
         )
     }
 
-    /// The call is valid, but was not executed.
+    /// Returns the error for a call that is valid, but was not executed.
     pub(crate) fn failed(error: impl Display) -> Self {
         Self::new(ErrorKind::Server, error.to_string())
     }
 
-    /// Returns the error with its message passed through `hide`, and without data in which that finds something.
+    /// Returns the error with its message passed through `hide`. The data is removed if `hide`
+    /// would change it.
     pub(crate) fn censored(mut self, hide: impl Fn(&str) -> String) -> Self {
         self.message = hide(&self.message);
         let data = self.data.to_string();
@@ -115,7 +118,7 @@ pub(crate) enum Silence {
 }
 
 impl Silence {
-    /// Whether the call may have taken effect all the same.
+    /// Returns whether the call may have taken effect all the same.
     pub(crate) fn may_have_arrived(&self) -> bool {
         !matches!(self, Self::Http(error) if error.is_connect())
     }
@@ -132,22 +135,22 @@ pub(crate) type Part = Result<Bytes, axum::Error>;
 #[derive(Debug)]
 enum Content {
     Whole(Bytes),
-    Passing(Body),
+    Streamed(Body),
 }
 
-/// An answer with its share of a budget.
-struct Charged {
+/// An answer that stays charged to a memory budget until it is dropped.
+struct ChargedAnswer {
     text: Vec<u8>,
     _memory: Vec<Reserved>,
 }
 
-impl AsRef<[u8]> for Charged {
+impl AsRef<[u8]> for ChargedAnswer {
     fn as_ref(&self) -> &[u8] {
         &self.text
     }
 }
 
-/// The answer to a body.
+/// The answer to a JSON-RPC request, which is a single call or a batch.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
@@ -158,7 +161,7 @@ pub(crate) struct Reply {
 
 /// The members of an answer.
 #[derive(Deserialize)]
-struct Members<'a> {
+struct AnswerMembers<'a> {
     #[serde(borrow, default)]
     result: Option<&'a RawValue>,
     #[serde(default)]
@@ -167,14 +170,15 @@ struct Members<'a> {
 
 /// The members of an answer that is a list.
 #[derive(Deserialize)]
-struct ListMembers<'a> {
+struct ListAnswerMembers<'a> {
     #[serde(borrow, default)]
     result: Option<Vec<&'a RawValue>>,
     #[serde(default)]
     error: Option<Refused>,
 }
 
-/// Returns whether an answer begins as nodes write a result, so that the rest need not be searched for an error.
+/// Returns whether an answer begins as nodes write a result, so that the rest need not be searched
+/// for an error.
 fn begins_with_result(answer: &[u8]) -> bool {
     let Some(rest) = answer.strip_prefix(br#"{"jsonrpc":"2.0","id":"#) else {
         return false;
@@ -187,7 +191,7 @@ fn begins_with_result(answer: &[u8]) -> bool {
 pub(crate) fn items(answer: &[u8]) -> Option<Result<Vec<&RawValue>, Refused>> {
     // The items stay text, however dense they are: only reserved keys are refused.
     json::estimate_memory(answer).ok()?;
-    let members: ListMembers<'_> = serde_json::from_slice(answer).ok()?;
+    let members: ListAnswerMembers<'_> = serde_json::from_slice(answer).ok()?;
     match members.error {
         Some(refusal) => Some(Err(refusal)),
         None => members.result.map(Ok),
@@ -241,7 +245,7 @@ impl Reply {
         let head = head_in(response.headers());
         let content = match length {
             Some(0..=MAX_WHOLE_BYTES) => Content::Whole(response.bytes().await?),
-            _ => Content::Passing(Body::new(reqwest::Body::from(response))),
+            _ => Content::Streamed(Body::new(reqwest::Body::from(response))),
         };
         Ok(Self {
             status,
@@ -250,12 +254,12 @@ impl Reply {
         })
     }
 
-    /// As [`Self::read`], for the answer of a node in this process.
+    /// Reads the answer of a node in this process, like [`Self::read`].
     pub(crate) async fn read_local(response: Response) -> Self {
         let reply = Self {
             status: response.status(),
             head: head_in(response.headers()),
-            content: Content::Passing(response.into_body()),
+            content: Content::Streamed(response.into_body()),
         };
 
         // Reading ahead would lose the length, by which memory is reserved for a large answer.
@@ -273,7 +277,7 @@ impl Reply {
         }
     }
 
-    /// An answer to the call with this id; nothing where it has none.
+    /// Returns a result for the call with this id, or an empty answer if the call has no id.
     pub(crate) fn result(id: Option<&str>, result: &Value) -> Self {
         match id {
             None => Self::nothing(),
@@ -284,12 +288,12 @@ impl Reply {
         }
     }
 
-    /// A refusal of the call with this id.
+    /// Returns an error with this code and message for the call with this id.
     pub(crate) fn error(id: Option<&str>, code: ErrorKind, message: &str) -> Self {
         Self::refused(id, &Refused::new(code, message))
     }
 
-    /// A refusal of the call with this id.
+    /// Returns `refused` as the answer to the call with this id.
     pub(crate) fn refused(id: Option<&str>, refused: &Refused) -> Self {
         let Refused {
             code,
@@ -301,6 +305,7 @@ impl Reply {
         if !data.is_null() {
             error["data"] = data.clone();
         }
+
         let id = id.unwrap_or("null");
         let text = format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"error\":{error}}}");
         Self::whole(StatusCode::OK, text)
@@ -329,29 +334,30 @@ impl Reply {
         }
     }
 
-    /// The same for the answer to a batch with these ids: a single error becomes one for each call.
+    /// Makes this the answer to a batch with these ids. A single error is repeated for each call.
     pub(crate) fn addressed_to_all(self, ids: Vec<Box<str>>) -> Self {
-        let is_single = self.text().is_some_and(|text| text.first() == Some(&b'{'));
+        let is_single_object = self.text().is_some_and(|text| text.first() == Some(&b'{'));
         let failure = self
             .failure()
-            .or_else(|| is_single.then(|| self.refusal())?);
+            .or_else(|| is_single_object.then(|| self.refusal())?);
         let Some(failure) = failure.filter(|_| !ids.is_empty()) else {
             return self;
         };
-        let each = futures::stream::iter(ids).map(move |id| Self::refused(Some(&id), &failure));
+
+        let errors = futures::stream::iter(ids).map(move |id| Self::refused(Some(&id), &failure));
         Self {
             status: self.status,
-            ..Self::batch(each.boxed())
+            ..Self::batch(errors.boxed())
         }
     }
 
-    /// The answer where no node can be called.
+    /// Returns the answer for when no node can be called.
     pub(crate) fn no_node() -> Self {
         let text = "no node of the chain is available; try again, and check `axolotl status` if this persists";
         Self::unavailable(text)
     }
 
-    /// The answer to a call that may succeed later.
+    /// Returns the answer to a call that may succeed later.
     pub(crate) fn unavailable(text: &str) -> Self {
         Self {
             status: StatusCode::SERVICE_UNAVAILABLE,
@@ -366,12 +372,12 @@ impl Reply {
             .map_or(Ok(self), Err)
     }
 
-    /// The answer to notifications.
+    /// Returns the empty answer to notifications.
     pub(crate) fn nothing() -> Self {
         Self::whole(StatusCode::NO_CONTENT, String::new())
     }
 
-    /// The answer to a batch, made while the client reads it.
+    /// Returns the answer to a batch, which is produced while the client reads it.
     pub(crate) fn batch(replies: BoxStream<'static, Self>) -> Self {
         let answered = replies.filter(|reply| ready(reply.status != StatusCode::NO_CONTENT));
         let parts = answered.enumerate().flat_map(|(index, reply)| {
@@ -383,14 +389,14 @@ impl Reply {
         Self {
             status: StatusCode::OK,
             head: None,
-            content: Content::Passing(Body::from_stream(parts.chain(end))),
+            content: Content::Streamed(Body::from_stream(parts.chain(end))),
         }
     }
 
     pub(crate) fn into_parts(self) -> BoxStream<'static, Part> {
         match self.content {
             Content::Whole(text) => futures::stream::once(ready(Ok(text))).boxed(),
-            Content::Passing(body) => body.into_data_stream().boxed(),
+            Content::Streamed(body) => body.into_data_stream().boxed(),
         }
     }
 
@@ -398,7 +404,7 @@ impl Reply {
     fn length(&self) -> Option<usize> {
         match &self.content {
             Content::Whole(text) => Some(text.len()),
-            Content::Passing(body) => body.size_hint().exact()?.try_into().ok(),
+            Content::Streamed(body) => body.size_hint().exact()?.try_into().ok(),
         }
     }
 
@@ -409,25 +415,29 @@ impl Reply {
         read.unwrap_or(Err(EventError::Unavailable))
     }
 
-    /// Reads the whole answer, which is charged to the budget until it is dropped: at once if its length is announced,
-    /// and otherwise as it grows.
+    /// Reads the whole answer, which is charged to the budget until it is dropped: at once if its
+    /// length is announced, and otherwise as it grows.
     pub(crate) async fn read_to_end(
         self,
         budget: &AnswerBudget,
         max_bytes: usize,
     ) -> Result<Bytes, EventError> {
-        let announced = self.length().unwrap_or(0);
-        if announced > max_bytes {
+        let announced_bytes = self.length().unwrap_or(0);
+        if announced_bytes > max_bytes {
             return Err(RpcError::response_too_large().into());
         }
-        let mut memory = vec![budget.reserve(announced)?];
-        let (mut text, mut parts) = (Vec::with_capacity(announced), self.into_parts());
+
+        let mut memory = vec![budget.reserve(announced_bytes)?];
+        let mut text = Vec::with_capacity(announced_bytes);
+        let mut parts = self.into_parts();
         while let Some(part) = parts.next().await {
             let part = part.map_err(|_| EventError::Unavailable)?;
             let length = text.len() + part.len();
             if length > max_bytes {
                 return Err(RpcError::response_too_large().into());
             }
+
+            // Grow the buffer explicitly, so that the budget is charged before each allocation.
             if length > text.capacity() {
                 let capacity = length.next_power_of_two().min(max_bytes);
                 memory.push(budget.reserve(capacity - text.capacity())?);
@@ -435,7 +445,8 @@ impl Reply {
             }
             text.extend_from_slice(&part);
         }
-        Ok(Bytes::from_owner(Charged {
+
+        Ok(Bytes::from_owner(ChargedAnswer {
             text,
             _memory: memory,
         }))
@@ -446,17 +457,22 @@ impl Reply {
         if self.text().is_some() {
             return self;
         }
-        let (status, head) = (self.status, self.head);
-        let (mut first, mut parts) = (Vec::new(), self.into_parts());
+
+        let status = self.status;
+        let head = self.head;
+        let mut buffered = Vec::new();
+        let mut parts = self.into_parts();
+
         let content = loop {
             match parts.next().await {
-                None => break Content::Whole(first.into()),
-                Some(Ok(part)) if (first.len() + part.len()) as u64 <= MAX_WHOLE_BYTES => {
-                    first.extend_from_slice(&part);
+                None => break Content::Whole(buffered.into()),
+                Some(Ok(part)) if (buffered.len() + part.len()) as u64 <= MAX_WHOLE_BYTES => {
+                    buffered.extend_from_slice(&part);
                 }
+                // The answer is too large or broke off. Stream it, starting with what was read.
                 Some(part) => {
-                    let read = futures::stream::iter([Ok(first.into()), part]);
-                    break Content::Passing(Body::from_stream(read.chain(parts)));
+                    let already_read = futures::stream::iter([Ok(buffered.into()), part]);
+                    break Content::Streamed(Body::from_stream(already_read.chain(parts)));
                 }
             }
         };
@@ -481,8 +497,8 @@ impl Reply {
         Some(members.into_iter().map(member).collect())
     }
 
-    /// Returns a copy for one member of a batch, if the node was busy or behind. Any other failure of a whole request says
-    /// nothing about a member, which may be another client's.
+    /// Returns a copy for one member of a batch, if the node was busy or behind. Any other failure
+    /// of a whole request says nothing about a member, which may be another client's.
     pub(crate) fn failure_for_member(&self) -> Option<Self> {
         if self.status != StatusCode::SERVICE_UNAVAILABLE {
             return None;
@@ -498,38 +514,39 @@ impl Reply {
     pub(crate) fn text(&self) -> Option<&[u8]> {
         match &self.content {
             Content::Whole(text) => Some(text),
-            Content::Passing(_) => None,
+            Content::Streamed(_) => None,
         }
     }
 
-    /// Whether the answer is `null`: there is nothing yet.
+    /// Returns whether the answer is `null`: there is nothing yet.
     pub(crate) fn is_null(&self) -> bool {
         let text = self.text().unwrap_or_default();
         text.ends_with(b"\"result\":null}")
     }
 
-    /// Whether this is a small answer to a batch, and no member is `null` or an error.
+    /// Returns whether this is a small answer to a batch, and no member is `null` or an error.
     pub(crate) fn has_only_results(&self) -> bool {
         let has_result = |member: &Self| member.result_text().is_some();
         self.split()
             .is_some_and(|members| members.iter().all(has_result))
     }
 
-    /// Returns the error in the answer, if there is one. No node sends a large one to a call that is looked at.
+    /// Returns the error in the answer, if there is one. Only small answers are searched: no node
+    /// sends a large error for a call that the gateway inspects.
     pub(crate) fn refusal(&self) -> Option<Refused> {
         let text = self.text().filter(|text| !begins_with_result(text))?;
-        json::from_slice::<Members<'_>>(text).ok()?.error
+        json::from_slice::<AnswerMembers<'_>>(text).ok()?.error
     }
 
     /// Returns the result in a small answer as it was sent; `None` where it is `null`.
     pub(crate) fn result_text(&self) -> Option<&RawValue> {
-        let members: Members<'_> = json::from_slice(self.text()?).ok()?;
+        let members: AnswerMembers<'_> = json::from_slice(self.text()?).ok()?;
         members.result
     }
 
     /// Returns the result in a small answer.
     pub(crate) fn value(&self) -> Option<Value> {
-        let members: Members<'_> = json::from_slice(self.text()?).ok()?;
+        let members: AnswerMembers<'_> = json::from_slice(self.text()?).ok()?;
         serde_json::from_str(members.result?.get()).ok()
     }
 }
@@ -539,7 +556,7 @@ impl From<AnswerBuffer> for Reply {
         Self {
             status: StatusCode::OK,
             head: None,
-            content: Content::Passing(Body::new(answer.into_body())),
+            content: Content::Streamed(Body::new(answer.into_body())),
         }
     }
 }
@@ -548,7 +565,7 @@ impl IntoResponse for Reply {
     fn into_response(self) -> Response {
         let body = match self.content {
             Content::Whole(text) => Body::from(text),
-            Content::Passing(body) => body,
+            Content::Streamed(body) => body,
         };
         let mut response = (self.status, body).into_response();
         if self.status != StatusCode::NO_CONTENT {

@@ -1,7 +1,7 @@
-//! Decides how far the registry's node list is followed.
+//! Decides how far the gateway trusts the registry's node list.
 //!
-//! A registry that lost its data lists no nodes, or those of a new chain; one restored from an old backup lists nodes
-//! that are gone. Meanwhile the chain runs on, and clients must stay with it.
+//! A registry that lost its data lists no nodes, or those of a new chain; one restored from an old
+//! backup lists nodes that are gone. Meanwhile the chain runs on, and clients must stay with it.
 
 use axolotl_common::{
     Hash,
@@ -13,12 +13,12 @@ use crate::{
     warnings::Warning,
 };
 
-/// Updates `known` from the registry's status. `answers` says whether a node can be called.
+/// Updates `known_nodes` from the registry's status. Returns a warning if its list seems wrong.
 pub(crate) fn update(
-    known: &mut Vec<NodeEndpoints>,
+    known_nodes: &mut Vec<NodeEndpoints>,
     pinned: Option<Hash>,
     status: &NodeList,
-    answers: impl Fn(&NodeEndpoints) -> bool,
+    is_callable: impl Fn(&NodeEndpoints) -> bool,
 ) -> Option<Warning> {
     match (pinned, status.genesis_hash) {
         (Some(ours), Some(theirs)) if ours != theirs => {
@@ -29,36 +29,40 @@ pub(crate) fn update(
         }
         _ => {}
     }
-    let mut earlier = std::mem::replace(known, approved(status));
-    if known.iter().any(&answers) {
+
+    let mut earlier_nodes = std::mem::replace(known_nodes, approved(status));
+    if known_nodes.iter().any(&is_callable) {
         return None;
     }
-    // What the registry says about a node counts at once, so that a revoked one gets no calls.
-    earlier.retain(|place| {
+
+    // No listed node responds, so keep the earlier nodes too, except those that the registry knows.
+    // What it says about a node applies at once, so that a revoked node gets no calls.
+    earlier_nodes.retain(|endpoints| {
         status
             .nodes
             .values()
-            .all(|node| place.peer_id.as_ref() != Some(&node.peer_id))
+            .all(|node| endpoints.peer_id.as_ref() != Some(&node.peer_id))
     });
-    let warning = earlier
+    let warning = earlier_nodes
         .iter()
-        .any(answers)
+        .any(is_callable)
         .then_some(Warning::RegistryStale);
-    known.extend(earlier);
-    known.truncate(MAX_NODES);
+
+    known_nodes.extend(earlier_nodes);
+    known_nodes.truncate(MAX_NODES);
     warning
 }
 
-/// Returns the approved nodes. Anybody with the join token could register an address, collect the nodes' token there and
-/// forge answers.
+/// Returns only the approved nodes. Otherwise anybody with the join token could register an
+/// address, collect the nodes' token there and forge answers.
 fn approved(status: &NodeList) -> Vec<NodeEndpoints> {
-    let callable = status
+    let approved_nodes = status
         .nodes
         .values()
         .filter(|node| node.is_approved_for_traffic && !node.rpc_url.is_empty());
-    let places = callable.map(|node| {
+    let endpoints = approved_nodes.map(|node| {
         let mut urls = vec![node.rpc_url.clone()];
-        // Where the gateway is outside of the nodes' own network.
+        // The public URL serves a gateway that is outside of the nodes' own network.
         urls.extend(node.public_rpc_url.clone());
         urls.dedup();
         NodeEndpoints {
@@ -68,5 +72,5 @@ fn approved(status: &NodeList) -> Vec<NodeEndpoints> {
             is_observer: node.role == Role::Observer,
         }
     });
-    places.take(MAX_NODES).collect()
+    endpoints.take(MAX_NODES).collect()
 }

@@ -15,22 +15,24 @@ use alloy_primitives::Address;
 use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_shares::{ClientPath, Tally};
 
-/// The target for the wait: as many transactions may be in flight as nodes accepted in the last such interval.
+/// The target for a transaction's waiting time. As many transactions may be in flight as the nodes
+/// accepted in the last window of this length.
 const WINDOW: Duration = Duration::from_millis(250);
-/// So many may always be in flight: a full request to each of four nodes.
+/// This many transactions may always be in flight: a full request to each of four nodes.
 const MIN_LIMIT: usize = 512;
 /// An overload has ended when no request exceeded the limit for this long.
 const CALM_INTERVAL: Duration = Duration::from_secs(1);
-/// Transactions shed for each that found a pool full: only one refusal in nine then costs a recovery and a call.
-const BACK_OFF: usize = 8;
+/// How many transactions are shed for each one that found a pool full. Only one refusal in nine
+/// then costs a signature recovery and a call to a node.
+const BACK_OFF_TRANSACTIONS: usize = 8;
 /// How long a sender's next nonce is remembered. The sender may have continued at another gateway.
 const NONCE_TTL: Duration = Duration::from_secs(3);
 
-/// Transactions in flight up to which an address is not taken for the cause of a full pool.
-const MAX_MODEST: usize = MIN_LIMIT / 2;
+/// An address with at most this many transactions in flight is not blamed for a full pool.
+const MAX_MODEST_IN_FLIGHT: usize = MIN_LIMIT / 2;
 /// Calls in one [`WINDOW`] that the clients of an address may still cause while it is being shed.
 /// It is small, because an address that invents clients gets it too.
-const ALLOWANCE: usize = MAX_MODEST;
+const ALLOWANCE: usize = MAX_MODEST_IN_FLIGHT;
 
 /// How a transaction in flight ended.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +51,7 @@ pub(crate) enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pass {
     All,
-    /// Those with a tip above this.
+    /// Only transactions with a tip above this value.
     Above(u128),
     Nothing,
 }
@@ -57,31 +59,35 @@ pub(crate) enum Pass {
 /// What happened in the current [`WINDOW`].
 #[derive(Debug, Default)]
 struct Window {
-    accepted: usize,
+    accepted_count: usize,
     lowest_tip: Option<u128>,
-    /// Senders that found a pool full. Each counts once: it may only have used up its own share.
-    refused: HashSet<Address>,
+    /// The senders that found a pool full. Each causes only one back-off, because it may just have
+    /// used up its own share of the pool.
+    refused_senders: HashSet<Address>,
     /// What clients have used of their connection's [`ALLOWANCE`].
-    allowed: Tally,
+    used_allowance: Tally,
 }
 
-/// The load on the nodes, as one gateway sees it. Map entries belong to transactions in flight, or expire.
+/// The load on the nodes, as one gateway sees it. Map entries belong to transactions in flight, or
+/// expire.
 #[derive(Debug)]
 pub(crate) struct Shedder {
     in_flight: usize,
-    by_client: Tally,
-    limit: usize,
+    in_flight_by_client: Tally,
+    max_in_flight: usize,
     window: Window,
     window_start: Instant,
-    /// That of the last window in which a transaction passed.
+    /// The lowest tip of the last window in which a transaction passed.
     lowest_tip: Option<u128>,
-    /// Transactions still to be shed, and when a pool was last full. What a client owes, each
-    /// hop before it owes too: otherwise a flood would escape by naming another address.
+    /// For each client, how many transactions are still to be shed, and when it last found a pool
+    /// full. A client's back-off also applies to each hop before it, because otherwise a flood
+    /// would escape by naming another address.
     back_off: HashMap<ClientPath, (usize, Instant)>,
     /// Transactions that arrived beyond the limit during this overload. The first
     /// [`BURST_TRANSACTIONS`] of them pass. See [`Self::forgive_drained_excess`].
-    excess: usize,
-    last_excess: Instant,
+    excess_arrivals: usize,
+    last_excess_at: Instant,
+    /// For each sender, the next nonce that leaves no gap, and when a nonce was last recorded.
     next_nonces: HashMap<Address, (u64, Instant)>,
 }
 
@@ -89,75 +95,93 @@ impl Shedder {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             in_flight: 0,
-            by_client: Tally::default(),
-            limit: MIN_LIMIT,
+            in_flight_by_client: Tally::default(),
+            max_in_flight: MIN_LIMIT,
             window: Window::default(),
             window_start: now,
             lowest_tip: None,
             back_off: HashMap::new(),
-            excess: 0,
-            last_excess: now,
+            excess_arrivals: 0,
+            last_excess_at: now,
             next_nonces: HashMap::new(),
         }
     }
 
+    /// Starts a new window if the current one has ended, and derives the limit from the old one.
     fn advance(&mut self, now: Instant) {
         let elapsed = now - self.window_start;
         if elapsed < WINDOW {
             return;
         }
+
         let ended = mem::take(&mut self.window);
         self.window_start = now;
-        let accepted = ended.accepted as f64 * WINDOW.div_duration_f64(elapsed);
-        self.limit = MIN_LIMIT.max(accepted as usize);
+
+        // Scale the count, because the window may have lasted longer than `WINDOW`.
+        let accepted_per_window = ended.accepted_count as f64 * WINDOW.div_duration_f64(elapsed);
+        self.max_in_flight = MIN_LIMIT.max(accepted_per_window as usize);
         self.lowest_tip = ended.lowest_tip.or(self.lowest_tip);
-        self.back_off.retain(|_, (_, at)| now - *at < WINDOW);
-        self.next_nonces.retain(|_, (_, at)| now - *at < NONCE_TTL);
-        if self.in_flight < self.limit && now - self.last_excess >= CALM_INTERVAL {
-            self.excess = 0;
+
+        self.back_off
+            .retain(|_, (_, last_full_at)| now - *last_full_at < WINDOW);
+        self.next_nonces
+            .retain(|_, (_, recorded_at)| now - *recorded_at < NONCE_TTL);
+
+        if self.in_flight < self.max_in_flight && now - self.last_excess_at >= CALM_INTERVAL {
+            self.excess_arrivals = 0;
         }
     }
 
-    /// Decides on `count` consecutive sends as a whole, so that they are not cut between two nonces.
+    /// Decides on `count` consecutive sends as a whole, so that they are not cut between two
+    /// nonces.
     pub(crate) fn decide(&mut self, now: Instant, client: ClientPath, count: usize) -> Pass {
         self.advance(now);
         self.forgive_drained_excess();
 
-        let backs_off = client.prefixes().any(|path| self.owes(path));
-        if !backs_off && self.in_flight < self.limit {
-            return Pass::All;
-        }
-        self.excess = self.excess.saturating_add(count);
-        self.last_excess = now;
-
-        let of_connection = self.by_client.held_through(client.prefix(1));
-        let is_below_share = of_connection == 0
-            || of_connection < self.limit / self.by_client.connection_addresses();
-        // A tip is only a claim here, so higher tips cannot use up the headroom for other addresses.
-        let beyond = self.in_flight.saturating_sub(self.limit);
-        let has_headroom = beyond < 3 * BURST_TRANSACTIONS;
-        if has_headroom && !backs_off && is_below_share {
-            return Pass::All;
-        }
-        if has_headroom && !self.owes(client) && self.use_allowance(client, count) {
+        let any_hop_backs_off = client.prefixes().any(|path| self.is_backing_off(path));
+        if !any_hop_backs_off && self.in_flight < self.max_in_flight {
             return Pass::All;
         }
 
+        self.excess_arrivals = self.excess_arrivals.saturating_add(count);
+        self.last_excess_at = now;
+
+        let connection_in_flight = self.in_flight_by_client.held_through(client.prefix(1));
+        let is_below_share = connection_in_flight == 0
+            || connection_in_flight
+                < self.max_in_flight / self.in_flight_by_client.connection_addresses();
+
+        // The headroom for other addresses is larger than that for higher tips (below). A tip is
+        // only a claim here, so higher tips must not be able to use up all of it.
+        let over_limit = self.in_flight.saturating_sub(self.max_in_flight);
+        let has_headroom = over_limit < 3 * BURST_TRANSACTIONS;
+        if has_headroom && !any_hop_backs_off && is_below_share {
+            return Pass::All;
+        }
+        if has_headroom && !self.is_backing_off(client) && self.use_allowance(client, count) {
+            return Pass::All;
+        }
+
+        // These transactions pay off the back-off of the client and of each hop before it.
         for path in client.prefixes() {
-            if let Some((left, _)) = self.back_off.get_mut(&path) {
-                *left = left.saturating_sub(count);
+            if let Some((remaining, _)) = self.back_off.get_mut(&path) {
+                *remaining = remaining.saturating_sub(count);
             }
         }
-        if self.excess <= BURST_TRANSACTIONS {
+
+        // One burst passes in each overload.
+        if self.excess_arrivals <= BURST_TRANSACTIONS {
             return Pass::All;
         }
-        let lowest = self
+
+        // After the burst, a transaction passes only by outbidding the lowest recent tip.
+        let lowest_tip = self
             .lowest_tip
             .into_iter()
             .chain(self.window.lowest_tip)
             .min();
-        lowest
-            .filter(|_| beyond < 2 * BURST_TRANSACTIONS)
+        lowest_tip
+            .filter(|_| over_limit < 2 * BURST_TRANSACTIONS)
             .map_or(Pass::Nothing, Pass::Above)
     }
 
@@ -167,26 +191,30 @@ impl Shedder {
     /// Clients that send a batch as soon as the last one is answered may stay above the limit for
     /// ever, while no queue grows. Counting every arrival would take that for an overload.
     fn forgive_drained_excess(&mut self) {
-        let is_overloaded = self.excess > BURST_TRANSACTIONS || !self.back_off.is_empty();
+        let is_overloaded = self.excess_arrivals > BURST_TRANSACTIONS || !self.back_off.is_empty();
         if !is_overloaded {
-            self.excess = self.excess.min(self.in_flight.saturating_sub(self.limit));
+            self.excess_arrivals = self
+                .excess_arrivals
+                .min(self.in_flight.saturating_sub(self.max_in_flight));
         }
     }
 
     /// Returns whether transactions of a path are still to be shed, because it found a pool full.
-    fn owes(&self, path: ClientPath) -> bool {
-        self.back_off.get(&path).is_some_and(|(left, _)| *left > 0)
+    fn is_backing_off(&self, path: ClientPath) -> bool {
+        self.back_off
+            .get(&path)
+            .is_some_and(|(remaining, _)| *remaining > 0)
     }
 
     /// Takes `count` calls from a client's part of the [`ALLOWANCE`], if that part has as many.
     fn use_allowance(&mut self, client: ClientPath, count: usize) -> bool {
         let connection = client.prefix(1);
         let is_named = client != connection && !client.is_unnamed();
-        let allowed = &mut self.window.allowed;
+        let used_allowance = &mut self.window.used_allowance;
 
-        let fits = is_named && count <= allowed.room_for(client, connection, ALLOWANCE);
+        let fits = is_named && count <= used_allowance.room_for(client, connection, ALLOWANCE);
         if fits {
-            allowed.add(client, count);
+            used_allowance.add(client, count);
         }
         fits
     }
@@ -194,19 +222,26 @@ impl Shedder {
     /// Counts a transaction as in flight until [`Self::leave`].
     pub(crate) fn enter(&mut self, client: ClientPath, tip: u128) {
         self.in_flight += 1;
-        self.by_client.add(client, 1);
-        self.window.lowest_tip = Some(self.window.lowest_tip.map_or(tip, |lowest| lowest.min(tip)));
+        self.in_flight_by_client.add(client, 1);
+        self.window.lowest_tip = Some(
+            self.window
+                .lowest_tip
+                .map_or(tip, |lowest_tip| lowest_tip.min(tip)),
+        );
     }
 
-    /// Returns whether a client's transaction that found a pool full is worth a second call, for the reserve of its address.
+    /// Returns whether a client's transaction that found a pool full is worth a second call. That
+    /// call names the client, and so may get a place in the reserve that a full pool keeps for
+    /// other addresses.
     pub(crate) fn claim_second_call(&mut self, client: ClientPath) -> bool {
-        // The gateway before this one asks again itself, and then names the client.
+        // The gateway in front of this one makes the second call itself, and then names the client.
         if client.is_unnamed() {
             return false;
         }
 
         let is_modest = |path: ClientPath| {
-            !self.back_off.contains_key(&path) && self.by_client.held_through(path) <= MAX_MODEST
+            !self.back_off.contains_key(&path)
+                && self.in_flight_by_client.held_through(path) <= MAX_MODEST_IN_FLIGHT
         };
         if is_modest(client.prefix(1)) {
             return true;
@@ -214,34 +249,45 @@ impl Shedder {
         is_modest(client) && self.use_allowance(client, 1)
     }
 
-    /// Records a nonce and returns `true`, unless it skips one that was probably shed: no block could include it.
+    /// Records a nonce and returns `true`. Returns `false` if the transaction skips a nonce that
+    /// was probably shed, because no block could include it then.
     pub(crate) fn follow_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
-        if self.excess == 0 {
+        if self.excess_arrivals == 0 {
             return true;
         }
-        let (next, at) = self.next_nonces.entry(sender).or_insert((nonce, now));
-        if nonce > *next && self.excess > BURST_TRANSACTIONS {
+
+        let (next_nonce, recorded_at) = self.next_nonces.entry(sender).or_insert((nonce, now));
+        let is_shedding = self.excess_arrivals > BURST_TRANSACTIONS;
+        if nonce > *next_nonce && is_shedding {
             return false;
         }
-        (*next, *at) = (nonce.saturating_add(1).max(*next), now);
+
+        *next_nonce = nonce.saturating_add(1).max(*next_nonce);
+        *recorded_at = now;
         true
     }
 
+    /// Records how a transaction in flight ended.
     pub(crate) fn leave(&mut self, now: Instant, client: ClientPath, outcome: Outcome) {
         self.advance(now);
         self.in_flight -= 1;
-        self.by_client.remove(client, 1);
+        self.in_flight_by_client.remove(client, 1);
+
         match outcome {
-            Outcome::Accepted => self.window.accepted += 1,
+            Outcome::Accepted => self.window.accepted_count += 1,
             Outcome::Full { sender, nonce } => {
-                if let Some((next, _)) = self.next_nonces.get_mut(&sender) {
-                    *next = nonce.min(*next);
+                // The refused nonce is a gap until the sender repeats it.
+                if let Some((next_nonce, _)) = self.next_nonces.get_mut(&sender) {
+                    *next_nonce = nonce.min(*next_nonce);
                 }
-                if self.window.refused.insert(sender) {
+
+                let is_first_refusal = self.window.refused_senders.insert(sender);
+                if is_first_refusal {
                     for path in client.prefixes() {
-                        let (left, at) = self.back_off.entry(path).or_insert((0, now));
-                        *left += BACK_OFF;
-                        *at = now;
+                        let (remaining, last_full_at) =
+                            self.back_off.entry(path).or_insert((0, now));
+                        *remaining += BACK_OFF_TRANSACTIONS;
+                        *last_full_at = now;
                     }
                 }
             }

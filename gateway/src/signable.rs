@@ -34,7 +34,8 @@ fn has_authorizations(request: &TransactionRequest) -> bool {
         .is_some_and(|list| !list.is_empty())
 }
 
-/// Returns the type of a request, if that has a place for each of its fields.
+/// Returns the transaction type of a request, if that type can carry each of the request's fields.
+/// `want` is the id of this chain.
 pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, Unsignable> {
     if let Some(have) = request.chain_id.filter(|have| *have != want) {
         return Err(Unsignable::Chain { have, want });
@@ -43,31 +44,34 @@ pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, U
         .input
         .unique_input()
         .map_err(|_| Unsignable::Input)?;
+
     let kind = type_of(request)?;
     if kind == TxType::Eip4844 || request.has_eip4844_fields() {
         return Err(Unsignable::Type);
     }
-    let has_caps = matches!(kind, TxType::Eip1559 | TxType::Eip7702);
-    let has_accesses = request
+
+    let has_fee_caps = matches!(kind, TxType::Eip1559 | TxType::Eip7702);
+    let has_access_list = request
         .access_list
         .as_ref()
         .is_some_and(|list| !list.is_empty());
     let dropped = [
-        ("gasPrice", request.gas_price.is_some() && has_caps),
+        ("gasPrice", request.gas_price.is_some() && has_fee_caps),
         (
             "maxFeePerGas",
-            request.max_fee_per_gas.is_some() && !has_caps,
+            request.max_fee_per_gas.is_some() && !has_fee_caps,
         ),
         (
             "maxPriorityFeePerGas",
-            request.max_priority_fee_per_gas.is_some() && !has_caps,
+            request.max_priority_fee_per_gas.is_some() && !has_fee_caps,
         ),
-        ("accessList", has_accesses && kind == TxType::Legacy),
+        ("accessList", has_access_list && kind == TxType::Legacy),
         (
             "authorizationList",
             has_authorizations(request) && kind != TxType::Eip7702,
         ),
     ];
+
     match dropped.into_iter().find(|(_, is_dropped)| *is_dropped) {
         Some((field, _)) => Err(Unsignable::Field {
             kind: kind.into(),

@@ -25,7 +25,7 @@ use crate::{
 /// Most blocks whose logs one poll reports.
 const MAX_LOG_BLOCKS: u64 = 10_000;
 /// Headers that are requested concurrently.
-const HEADERS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_HEADERS: usize = 16;
 
 /// The chain as one call sees it.
 pub(crate) struct RemoteChain<'a> {
@@ -43,7 +43,8 @@ impl RemoteChain<'_> {
     }
 }
 
-/// Reads a height. An overflow would end the gateway, and any node may answer anything.
+/// Parses a height from a node's answer. The value is bounded, because a node may answer anything,
+/// and an overflow would crash the gateway.
 fn height(value: &Value) -> Option<u64> {
     quantity(value).filter(|height| *height <= MAX_HEIGHT)
 }
@@ -82,20 +83,22 @@ impl BlockSource for RemoteChain<'_> {
                 .and_then(|hash| hash.parse::<B256>().ok());
             hash.ok_or_else(|| Refused::failed("header not found"))
         });
-        hashes.buffered(HEADERS_AT_ONCE).try_collect().await
+        hashes.buffered(MAX_CONCURRENT_HEADERS).try_collect().await
     }
 
     async fn logs(&self, query: Arc<LogQuery>) -> Result<Reply, Refused> {
-        let usual = Box::pin(async { Ok(self.search(&query, query.blocks(), &self.seen).await) });
+        let search_this_chain =
+            Box::pin(async { Ok(self.search(&query, query.blocks(), &self.seen).await) });
         let Some(history) = self.history else {
-            return usual.await;
+            return search_this_chain.await;
         };
+
         let call = Call::new(
             self.id,
             "eth_getLogs",
             &json!([query.to_json(query.blocks())]),
         );
-        Box::pin(history.answer(self.relay, &call, &self.seen, usual)).await
+        Box::pin(history.answer(self.relay, &call, &self.seen, search_this_chain)).await
     }
 
     async fn logs_page(
@@ -125,6 +128,8 @@ impl BlockSource for RemoteChain<'_> {
         if let Some(reply) = cursor.poll(self.relay, self.id).await {
             return Ok(reply);
         }
+
+        // The filter or its node is gone. Install another filter, and report an empty list.
         *cursor = self.open_pool(full).await?;
         self.encode(&[(); 0])
     }

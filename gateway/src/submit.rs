@@ -18,8 +18,8 @@ use crate::{
     ticket::Ticket,
 };
 
-/// One call that submits a transaction. Of several calls with the same transaction only the first succeeds: a client counts
-/// each success as one payment.
+/// One call that submits a transaction. Of several calls with the same transaction only the first
+/// succeeds: a client counts each success as one payment.
 pub(crate) struct Submission<'a> {
     relay: &'a Relay,
     id: Option<&'a str>,
@@ -27,9 +27,9 @@ pub(crate) struct Submission<'a> {
     pub(crate) sent: &'a Sent,
     ticket: Option<&'a Ticket>,
     /// The highest block before the first attempt.
-    height: Option<u64>,
+    height_before_send: Option<u64>,
     /// Whether an earlier call had sent the transaction.
-    was_sent: bool,
+    was_sent_before: bool,
 }
 
 impl<'a> Submission<'a> {
@@ -42,22 +42,23 @@ impl<'a> Submission<'a> {
         ticket: Option<&'a Ticket>,
     ) -> Self {
         let nodes = relay.nodes.all();
-        let height = nodes.iter().map(|node| node.head().height()).max();
-        let was_sent = relay.sent().sent_at(Instant::now(), &sent.hash).is_some();
+        let height_before_send = nodes.iter().map(|node| node.head().height()).max();
+        let was_sent_before = relay.sent().sent_at(Instant::now(), &sent.hash).is_some();
         Self {
             relay,
             id,
             text,
             sent,
             ticket,
-            height,
-            was_sent,
+            height_before_send,
+            was_sent_before,
         }
     }
 
-    /// Sends the transaction to the node of its sender, or to the next one that takes it. The node must have reached `seen`,
-    /// or it would check balance and nonce against an older state than the client has read.
-    /// `may_have_arrived`: an earlier attempt may have taken effect without a confirmation.
+    /// Sends the transaction to the node of its sender, or to the next one that takes it. The node
+    /// must have reached `seen`, or it would check balance and nonce against an older state than
+    /// the client has read. `may_have_arrived` says that an earlier attempt may have taken effect
+    /// without a confirmation.
     pub(crate) async fn send(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
         let relayed = self.relay_send(seen, may_have_arrived).await;
         if is_full(&relayed.reply) {
@@ -76,8 +77,9 @@ impl<'a> Submission<'a> {
         relayed
     }
 
-    /// Settles a transaction that found a pool full, after asking that node once more with the client's address. Requests are
-    /// shared, so the node took it for part of the gateway's load.
+    /// Settles a transaction that found a pool full, after asking that node once more with the
+    /// client's address. Requests are shared, so the node attributed the first attempt to the
+    /// gateway. Under its own address, the client may get a place in the pool's reserve.
     pub(crate) async fn try_reserve(&self, full: Relayed, seen: &HeadMark) -> Reply {
         // A local node knew the client at the first attempt.
         if self.relay.local.is_some() {
@@ -88,7 +90,9 @@ impl<'a> Submission<'a> {
         let Some((client, node)) = client.zip(full.node.clone()) else {
             return self.settle(full).await;
         };
-        let (relay, earlier) = (self.relay, full.may_have_arrived);
+
+        let relay = self.relay;
+        let may_have_arrived = full.may_have_arrived;
         let id = relay.request.as_ref();
         let relayed = match relay
             .client
@@ -96,12 +100,12 @@ impl<'a> Submission<'a> {
             .await
         {
             Ok(reply) if is_send_left_to_others(&reply) => {
-                self.relay_send(seen, earlier || is_unconfirmed(&reply))
+                self.relay_send(seen, may_have_arrived || is_unconfirmed(&reply))
                     .await
             }
             Ok(reply) => Relayed { reply, ..full },
             Err(silence) => {
-                self.relay_send(seen, earlier || silence.may_have_arrived())
+                self.relay_send(seen, may_have_arrived || silence.may_have_arrived())
                     .await
             }
         };
@@ -115,31 +119,39 @@ impl<'a> Submission<'a> {
             node,
             may_have_arrived,
         } = relayed;
-        let (relay, id, sent) = (self.relay, self.id, self.sent);
+        let relay = self.relay;
+        let id = self.id;
+        let sent = self.sent;
         let Some(node) = node.filter(|_| reply.status.is_success()) else {
             return reply;
         };
+
+        // Pass a refusal on, unless the gateway's own retry caused it: an unconfirmed attempt has
+        // put the transaction into a pool, or into a block that was made since this call started.
         let refusal = reply.refusal();
         if let Some(refusal) = &refusal {
             let is_own_duplicate = may_have_arrived
-                && !self.was_sent
+                && !self.was_sent_before
                 && (refusal.reason() == ALREADY_KNOWN
-                    || height_of(relay, sent).await > self.height);
+                    || height_of(relay, sent).await > self.height_before_send);
             if !is_own_duplicate {
                 return reply;
             }
         }
-        let (mut table, now) = (relay.sent(), Instant::now());
+
+        let mut table = relay.sent();
+        let now = Instant::now();
         match (table.node(now, &sent.hash), refusal) {
             // A concurrent call has succeeded.
             (Some(_), Some(_)) => reply,
-            // Gossip had not reached this node. The first one accepts a transaction again only after dropping it.
-            (Some(first), None) if first != &*node.place.name => {
+            // A second node accepted the duplicate because gossip had not reached it. The first
+            // node is exempt: it accepts a transaction again only after dropping it.
+            (Some(first_node), None) if first_node != &*node.place.name => {
                 let known = RpcError::server("already known".into()).because(ALREADY_KNOWN);
                 Reply::refused(id, &known.into())
             }
             (_, refusal) => {
-                // A slice would keep the whole request charged to the budget of bodies.
+                // Copy the call: a slice would keep the whole request charged to the memory budget.
                 let text = Bytes::copy_from_slice(self.text);
                 table.insert(now, sent, &node.place.name, text);
                 refusal.map_or(reply, |_| Reply::result(id, &json!(sent.hash)))
@@ -157,7 +169,8 @@ pub(crate) fn is_full(reply: &Reply) -> bool {
 
 /// Returns the height of the block that holds a transaction.
 async fn height_of(relay: &Relay, sent: &Sent) -> Option<u64> {
-    // Either answer may be too large to inspect, by its logs or by its input.
+    // Try both methods, because either answer may be too large to inspect: a receipt by its logs,
+    // and a transaction by its input.
     for method in ["eth_getTransactionReceipt", "eth_getTransactionByHash"] {
         let found = relay
             .ask(method, &json!([sent.hash]))

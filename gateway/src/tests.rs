@@ -412,7 +412,7 @@ impl Client {
 }
 
 #[tokio::test]
-async fn reads_go_on_and_the_head_never_goes_back() {
+async fn reads_fail_over_and_the_head_never_goes_back() {
     let (ahead, behind) = (Node::start(9), Node::start(5));
     let client = Client::before(&[&ahead, &behind]).await;
     // Before anything was shown either may answer; afterwards only the one that is there.
@@ -446,7 +446,7 @@ async fn a_late_probe_is_no_failure_while_the_node_answers_calls() {
         assert!(Instant::now() < deadline, "the node is not probed");
         assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x1");
     }
-    let lost = &client.gateway.relay.metrics.lost;
+    let lost = &client.gateway.relay.metrics.lost_nodes;
     assert_eq!(lost.get(), 0);
     until("the silent node is lost", || lost.get() == 1).await;
 }
@@ -467,7 +467,7 @@ async fn a_transaction_whose_answer_was_lost_is_sent_once() {
 }
 
 #[tokio::test]
-async fn development_accounts_sign_what_tools_ask() {
+async fn development_accounts_sign_the_requests_of_tools() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let account = client.call("eth_accounts", json!([])).await[1].clone();
@@ -520,7 +520,7 @@ async fn development_accounts_sign_what_tools_ask() {
 }
 
 #[tokio::test]
-async fn what_a_failed_node_accepted_is_known_before_the_next_nonce() {
+async fn a_failed_nodes_transactions_are_resubmitted_before_the_next_nonce_is_read() {
     let nodes = [Node::start(1), Node::start(1)];
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;
     let first = client.send().await;
@@ -579,7 +579,7 @@ async fn no_nonce_is_handed_out_twice_while_pools_stay_full() {
 }
 
 #[tokio::test]
-async fn transactions_go_where_others_get_them() {
+async fn transactions_go_to_ready_nodes() {
     let nodes = [Node::start(1), Node::start(1)];
     nodes.iter().for_each(|node| node.chain().is_alone = true);
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;

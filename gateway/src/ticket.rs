@@ -31,7 +31,7 @@ impl SharedShedder {
         Ticket {
             shedder: self.clone(),
             client,
-            is_returned: AtomicBool::new(false),
+            is_released: AtomicBool::new(false),
         }
     }
 }
@@ -41,11 +41,12 @@ impl SharedShedder {
 pub(crate) struct Ticket {
     shedder: SharedShedder,
     client: ClientPath,
-    is_returned: AtomicBool,
+    is_released: AtomicBool,
 }
 
 impl Ticket {
-    /// Returns the client, if a node should be asked for a place in its reserve.
+    /// Returns the client, if a node should be asked for a place in the reserve that its full pool
+    /// keeps for other addresses.
     pub(crate) fn reserve_for(&self) -> Option<ClientPath> {
         let client = self.client.known()?;
         self.shedder
@@ -54,8 +55,9 @@ impl Ticket {
             .then_some(client)
     }
 
+    /// Reports the transaction's outcome to the shedder. Only the first call has an effect.
     pub(crate) fn release(&self, outcome: Outcome) {
-        if !self.is_returned.swap(true, Relaxed) {
+        if !self.is_released.swap(true, Relaxed) {
             self.shedder
                 .lock()
                 .leave(Instant::now(), self.client, outcome);

@@ -1,7 +1,8 @@
 //! Typed data (EIP-712) from clients.
 //!
-//! `alloy-dyn-abi` expands the primary type recursively and without a limit: forty structs that each hold the next one twice
-//! take all memory, and a long chain of them overflows the stack. So the types are measured before the library expands them.
+//! `alloy-dyn-abi` expands the primary type recursively and without a limit: forty structs that
+//! each hold the next one twice take all memory, and a long chain of them overflows the stack. So
+//! the types are measured before the library expands them.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +13,12 @@ use serde_json::value::RawValue;
 
 use crate::{call::Call, reply::Refused};
 
-/// Most members and array dimensions in the expanded primary type, and so its greatest depth. Permits and orders have some dozens.
+/// The maximum number of members and array dimensions in the expanded primary type, and so its
+/// greatest depth. Permits and orders have some dozens.
 const MAX_MEMBERS: usize = 256;
 /// Longest name of a member or of a type, bytes. Each struct in the message hashes them again.
 const MAX_NAME_BYTES: usize = 128;
-/// Memory of the decoded data apart from strings, bytes: about a thousand structs.
+/// The memory limit for the decoded data, apart from strings: about a thousand structs.
 const MAX_DECODED_BYTES: usize = 1 << 20;
 
 /// Why typed data is not hashed.
@@ -39,7 +41,9 @@ enum TypedDataError {
 /// Reads the parameters of `eth_signTypedData`: the account, and the hash that it signs.
 pub(crate) fn read(call: &Call) -> Result<(Address, B256), Refused> {
     let (address, data): (Address, Box<RawValue>) = call.params().map_err(Refused::invalid)?;
-    // As an object or, from older tools, as text. Its memory is estimated in both forms, and not hidden by a text in a text.
+
+    // The data is an object or, from older tools, a string that holds one. Unwrap one level and
+    // require an object, so that a string within a string cannot evade the memory estimate.
     let text = json::from_slice(data.get().as_bytes()).unwrap_or_else(|_| data.get().to_owned());
     if !text.trim_start().starts_with('{') {
         return Err(Refused::invalid(TypedDataError::NoObject));
@@ -47,30 +51,34 @@ pub(crate) fn read(call: &Call) -> Result<(Address, B256), Refused> {
     if json::estimate_memory(text.as_bytes()).map_err(Refused::invalid)? > MAX_DECODED_BYTES {
         return Err(Refused::invalid(TypedDataError::TooManyValues));
     }
+
     let data: TypedData = serde_json::from_str(&text).map_err(Refused::invalid)?;
     check_types(&(&data.resolver).into(), &data.primary_type).map_err(Refused::invalid)?;
     let hash = data.eip712_signing_hash().map_err(Refused::invalid)?;
     Ok((address, hash))
 }
 
-/// Walks the expansion of the primary type until it ends or exceeds a limit. Unknown types are left to the library.
+/// Walks the expansion of the primary type until it ends or exceeds a limit. Unknown types are left
+/// to the library.
 fn check_types(types: &Eip712Types, primary: &str) -> Result<(), TypedDataError> {
-    let (mut pending, mut members) = (vec![primary], 0);
-    while let Some(name) = pending.pop() {
-        let mut names = BTreeSet::new();
+    let mut unvisited_types = vec![primary];
+    let mut member_count = 0;
+
+    while let Some(name) = unvisited_types.pop() {
+        let mut member_names = BTreeSet::new();
         for member in types.get(name).into_iter().flatten() {
             if member.name().len().max(member.type_name().len()) > MAX_NAME_BYTES {
                 return Err(TypedDataError::LongName);
             }
-            // Each of them would get a copy of the one value.
-            if !names.insert(member.name()) {
+            // Members with the same name would each get a copy of the one value.
+            if !member_names.insert(member.name()) {
                 return Err(TypedDataError::DuplicateMember);
             }
-            members += 1 + member.type_name().matches('[').count();
-            if members > MAX_MEMBERS {
+            member_count += 1 + member.type_name().matches('[').count();
+            if member_count > MAX_MEMBERS {
                 return Err(TypedDataError::TooManyMembers);
             }
-            pending.push(member.root_type_name());
+            unvisited_types.push(member.root_type_name());
         }
     }
     Ok(())

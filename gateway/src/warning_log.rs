@@ -9,18 +9,18 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The conditions of the last check, and what the log already says about them.
 pub(crate) struct WarningLog {
-    /// Each with the time since which it holds.
+    /// The current conditions, each with the time at which it was first found.
     conditions: Vec<(Warning, Instant)>,
-    logged: Vec<Warning>,
-    reminded_at: Instant,
+    logged_warnings: Vec<Warning>,
+    last_reminder_at: Instant,
 }
 
 impl WarningLog {
     pub(crate) fn new() -> Self {
         Self {
             conditions: Vec::new(),
-            logged: Vec::new(),
-            reminded_at: Instant::now(),
+            logged_warnings: Vec::new(),
+            last_reminder_at: Instant::now(),
         }
     }
 
@@ -28,31 +28,37 @@ impl WarningLog {
     /// logs the new ones.
     pub(crate) fn update(&mut self, found: Vec<Warning>) -> &[Warning] {
         let dated = found.into_iter().map(|warning| {
-            let mut known = self.conditions.iter();
-            let earlier = known.find(|(known, _)| warning.repeats(known));
+            let earlier = self
+                .conditions
+                .iter()
+                .find(|(known, _)| warning.repeats(known));
             let since = earlier.map_or_else(Instant::now, |(_, since)| *since);
             (warning, since)
         });
         self.conditions = dated.collect();
 
-        let lasting = self
+        let warnings: Vec<Warning> = self
             .conditions
             .iter()
-            .filter(|(warning, since)| since.elapsed() >= warning.delay());
-        let warnings: Vec<Warning> = lasting.map(|(warning, _)| warning.clone()).collect();
+            .filter(|(warning, since)| since.elapsed() >= warning.delay())
+            .map(|(warning, _)| warning.clone())
+            .collect();
 
-        if self.reminded_at.elapsed() >= REMINDER_INTERVAL {
-            self.reminded_at = Instant::now();
-            self.logged.clear();
+        if self.last_reminder_at.elapsed() >= REMINDER_INTERVAL {
+            self.last_reminder_at = Instant::now();
+            self.logged_warnings.clear();
         }
         for warning in &warnings {
-            let is_logged = self.logged.iter().any(|logged| warning.repeats(logged));
+            let is_logged = self
+                .logged_warnings
+                .iter()
+                .any(|logged| warning.repeats(logged));
             if !is_logged {
                 tracing::warn!(code = warning.code(), "{warning}");
             }
         }
 
-        self.logged = warnings;
-        &self.logged
+        self.logged_warnings = warnings;
+        &self.logged_warnings
     }
 }

@@ -16,8 +16,8 @@ use crate::reply::Refused;
 
 /// A server that is back within this time was only restarted.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
-/// Codes with which nodes and hosted endpoints refuse a call for its rate.
-const LIMIT_CODES: [i64; 3] = [-32005, -32007, 429];
+/// Codes with which nodes and hosted endpoints refuse a call that exceeds a rate limit.
+const RATE_LIMIT_CODES: [i64; 3] = [-32005, -32007, 429];
 const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
 
 /// A condition that is logged and shown at `/status`.
@@ -83,7 +83,7 @@ impl Warning {
         }
     }
 
-    /// Whether this is about the same condition as another one, whatever its latest cause.
+    /// Returns whether this is about the same condition as another one, whatever its latest cause.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::RegistryUnreachable { .. }, Self::RegistryUnreachable { .. }) => true,
@@ -174,7 +174,7 @@ impl HistoryFault {
     /// Returns the node's error code, if it has refused a lookup because of a limit.
     pub(crate) fn limit_code(&self) -> Option<i64> {
         match self {
-            Self::Refuses { code, .. } if LIMIT_CODES.contains(code) => Some(*code),
+            Self::Refuses { code, .. } if RATE_LIMIT_CODES.contains(code) => Some(*code),
             _ => None,
         }
     }

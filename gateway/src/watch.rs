@@ -1,4 +1,5 @@
-//! Follows registry and nodes, keeps the pin on disk, and reports warnings. A server is polled unless its [`Feed`] is live.
+//! The background task that tracks the registry and the nodes, saves the [`Pin`], and reports
+//! warnings. A server is polled unless its [`Feed`], a response that stays open, is live.
 
 use std::{
     path::PathBuf,
@@ -27,12 +28,13 @@ use crate::{
     warnings::Warning,
 };
 
-/// Interval at which registry and nodes are asked.
-const INTERVAL: Duration = Duration::from_millis(500);
-/// The same while no node can be called, or none has been ready yet: clients wait, and a chain that starts is there within a second.
-const SHORT_INTERVAL: Duration = Duration::from_millis(50);
-/// After this time without any node the longer interval holds again.
-const HURRY: Duration = Duration::from_secs(30);
+/// The interval at which the registry and the nodes are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The poll interval while no node is callable, or none has been ready yet. Clients are waiting
+/// then, and a starting chain is up within a second.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// After this time without a node, polling returns to [`POLL_INTERVAL`].
+const FAST_POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The gateway's background task.
 pub(crate) struct Watch {
@@ -40,26 +42,26 @@ pub(crate) struct Watch {
     registry: Option<RegistryUrls>,
     token_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
-    certificate: Expiry,
-    /// Nodes from the configuration.
-    named: Vec<NodeEndpoints>,
-    /// Nodes from the registry; they stay while it is down.
-    listed: Vec<NodeEndpoints>,
-    cached: CachedList,
+    certificate_expiry: Expiry,
+    configured_nodes: Vec<NodeEndpoints>,
+    /// The nodes that the registry has listed. They are kept while the registry is down.
+    registry_nodes: Vec<NodeEndpoints>,
+    cached_node_list: CachedList,
     floor: KnownFloor,
-    /// At most one for each node that is ready.
-    feeds: Vec<(Arc<Node>, Feed)>,
-    /// While it is live, the cached list holds.
+    /// At most one feed for each node that is ready.
+    node_feeds: Vec<(Arc<Node>, Feed)>,
+    /// While this feed is live, `cached_node_list` is up to date.
     registry_feed: Option<Feed>,
     feed_ended: Arc<Notify>,
-    saved: Option<Pin>,
-    /// Nodes that the registry does not count as healthy either: it reports those.
-    down: Vec<String>,
-    log: WarningLog,
+    saved_pin: Option<Pin>,
+    /// The nodes that the registry considers unhealthy. The registry reports them, so the gateway
+    /// does not warn that they are unreachable.
+    unhealthy_node_names: Vec<String>,
+    warning_log: WarningLog,
 }
 
-/// Returns the name of an entry of `GATEWAY_NODES`, which anybody can read in `/status`. URLs that differ only in their
-/// secret parts are numbered, because names must be unique.
+/// Returns the name of an entry of `GATEWAY_NODES`, which anybody can read in `/status`. URLs that
+/// differ only in their secret parts are numbered, because names must be unique.
 fn name_of_configured(urls: &[String], index: usize) -> String {
     let name = url_secrets::shown(&urls[index]);
     let has_same_name = |url: &&String| url_secrets::shown(url) == name;
@@ -76,7 +78,7 @@ impl Watch {
         saved: Option<Pin>,
         certificate: Expiry,
     ) -> Self {
-        let named = config
+        let configured_nodes: Vec<NodeEndpoints> = config
             .nodes
             .iter()
             .enumerate()
@@ -85,14 +87,20 @@ impl Watch {
                 urls: vec![url.to_owned()],
                 peer_id: None,
                 is_observer: false,
-            });
-        let named: Vec<NodeEndpoints> = named.collect();
-        let listed = config.registry.as_ref().and(saved.as_ref());
+            })
+            .collect();
+
+        // The pin's nodes came from a registry, so they apply only if one is still configured.
+        let registry_nodes = saved
+            .as_ref()
+            .filter(|_| config.registry.is_some())
+            .map(|pin| pin.nodes.clone())
+            .unwrap_or_default();
 
         let floor = saved.as_ref().map(|pin| pin.floor.clone());
         let mut floor = floor.unwrap_or_default();
         if config.registry.is_none() {
-            floor.restrict_to(&named);
+            floor.restrict_to(&configured_nodes);
         }
         gateway.relay.nodes.set_floor(floor.get());
 
@@ -101,54 +109,59 @@ impl Watch {
             registry: config.registry.clone(),
             token_file: config.read_token_file.clone(),
             data_dir: config.data_dir.clone(),
-            certificate,
-            named,
-            listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
-            cached: None,
+            certificate_expiry: certificate,
+            configured_nodes,
+            registry_nodes,
+            cached_node_list: None,
             floor,
-            feeds: Vec::new(),
+            node_feeds: Vec::new(),
             registry_feed: None,
             feed_ended: Arc::default(),
-            saved,
-            down: Vec::new(),
-            log: WarningLog::new(),
+            saved_pin: saved,
+            unhealthy_node_names: Vec::new(),
+            warning_log: WarningLog::new(),
         }
     }
 
     /// Runs until the gateway shuts down.
     pub(crate) async fn run(mut self) {
-        self.follow().await;
+        self.update_node_list().await;
         let history = self.gateway.history.clone();
-        let of_history = history.map(|history| monitor::spawn(history, self.gateway.relay.clone()));
-        let mut alone_since = Some(Instant::now());
+        let history_warnings =
+            history.map(|history| monitor::spawn(history, self.gateway.relay.clone()));
+        let mut awaits_node_since = Some(Instant::now());
+
         loop {
-            let started = Instant::now();
+            let poll_started_at = Instant::now();
             let mut warnings = self.poll().await;
             self.floor.follow_nodes(&self.gateway.relay).await;
             self.gateway.relay.nodes.set_floor(self.floor.get());
-            self.open_feeds();
-            warnings.extend(self.save().await.err());
+            self.open_node_feeds();
+
+            warnings.extend(self.save_pin().await.err());
             warnings.extend(
-                self.certificate
+                self.certificate_expiry
                     .due(SystemTime::now())
                     .map(Warning::of_certificate),
             );
-            if let Some(of_history) = &of_history {
-                warnings.extend_from_slice(&of_history.borrow());
+            if let Some(history_warnings) = &history_warnings {
+                warnings.extend_from_slice(&history_warnings.borrow());
             }
             warnings.extend(self.lacks_current_node().then_some(Warning::NoCurrentNode));
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;
             nodes.review(Instant::now());
+
             let is_starting = !nodes.all().iter().any(|node| node.was_ready());
-            let is_alone = nodes.count() == 0 || is_starting;
-            alone_since = is_alone.then(|| alone_since.unwrap_or_else(Instant::now));
-            let pause = match alone_since {
-                // A busy node may have hung since its last answer.
-                _ if started.elapsed() >= STATUS_TIMEOUT => Duration::ZERO,
-                Some(since) if since.elapsed() < HURRY => SHORT_INTERVAL,
-                _ => INTERVAL,
+            let awaits_node = nodes.count() == 0 || is_starting;
+            awaits_node_since = awaits_node.then(|| awaits_node_since.unwrap_or_else(Instant::now));
+            let pause = match awaits_node_since {
+                // A probe may have timed out. Poll again at once, because a node that seemed only
+                // busy may have hung since its last answer.
+                _ if poll_started_at.elapsed() >= STATUS_TIMEOUT => Duration::ZERO,
+                Some(since) if since.elapsed() < FAST_POLL_TIMEOUT => FAST_POLL_INTERVAL,
+                _ => POLL_INTERVAL,
             };
             tokio::select! {
                 biased;
@@ -159,32 +172,43 @@ impl Watch {
         }
     }
 
+    /// Polls the nodes and the registry, unless they have a live feed. Returns the problems found.
     async fn poll(&mut self) -> Vec<Warning> {
         let relay = &self.gateway.relay;
-        // Read first: a registry that answers just before its genesis is not one that lost it.
+        // Read the pinned hash before polling. Otherwise a registry that answers just before its
+        // genesis would look like one that has lost it.
         let pinned = relay.client.genesis();
+
         let nodes = relay.nodes.all();
-        let is_fed = |node: &Arc<Node>| {
-            let is_its_feed = |(of, feed): &(_, Feed)| Arc::ptr_eq(of, node) && feed.is_live();
-            // A failed call makes it unready.
-            node.is_ready() && self.feeds.iter().any(is_its_feed)
+        let has_live_feed = |node: &Arc<Node>| {
+            let is_its_feed =
+                |(source, feed): &(_, Feed)| Arc::ptr_eq(source, node) && feed.is_live();
+            // A failed call makes a node unready, so that it is probed despite its feed.
+            node.is_ready() && self.node_feeds.iter().any(is_its_feed)
         };
-        let unfed = nodes.iter().filter(|node| !is_fed(node));
-        let probes = join_all(unfed.map(|node| probe(relay, node)));
-        let is_live = self.registry_feed.as_ref().is_some_and(Feed::is_live);
-        let fed = self.cached.as_ref().filter(|_| is_live);
-        let fed = fed.map(|(_, list)| list.clone());
-        let status = self
+        let nodes_to_probe = nodes.iter().filter(|node| !has_live_feed(node));
+        let probes = join_all(nodes_to_probe.map(|node| probe(relay, node)));
+
+        let is_registry_feed_live = self.registry_feed.as_ref().is_some_and(Feed::is_live);
+        let up_to_date_list = self
+            .cached_node_list
+            .as_ref()
+            .filter(|_| is_registry_feed_live)
+            .map(|(_, list)| list.clone());
+        let registry_request = self
             .registry
             .as_ref()
-            .filter(|_| fed.is_none())
+            .filter(|_| up_to_date_list.is_none())
             .map(|urls| {
-                relay
-                    .client
-                    .registry_status(urls, self.token_file.as_deref(), &mut self.cached)
+                relay.client.registry_status(
+                    urls,
+                    self.token_file.as_deref(),
+                    &mut self.cached_node_list,
+                )
             });
-        let (mut warnings, status) = join(probes, OptionFuture::from(status)).await;
-        match status.or(fed.map(Ok)) {
+
+        let (mut warnings, status) = join(probes, OptionFuture::from(registry_request)).await;
+        match status.or(up_to_date_list.map(Ok)) {
             None => {}
             Some(Ok(status)) => {
                 self.open_registry_feed(pinned);
@@ -194,21 +218,40 @@ impl Watch {
                     relay.nodes.set_floor(self.floor.get());
                 }
 
-                let down = status.nodes.values().filter(|node| !node.is_healthy);
-                self.down = down.map(|node| node.id.to_string()).collect();
+                self.unhealthy_node_names = status
+                    .nodes
+                    .values()
+                    .filter(|node| !node.is_healthy)
+                    .map(|node| node.id.to_string())
+                    .collect();
+
                 let callable = relay.nodes.callable();
-                let answers =
-                    |place: &NodeEndpoints| callable.iter().any(|node| node.place == *place);
-                warnings.push(roster::update(&mut self.listed, pinned, &status, answers));
-                self.follow().await;
+                let is_callable = |endpoints: &NodeEndpoints| {
+                    callable.iter().any(|node| node.place == *endpoints)
+                };
+                warnings.push(roster::update(
+                    &mut self.registry_nodes,
+                    pinned,
+                    &status,
+                    is_callable,
+                ));
+                self.update_node_list().await;
             }
             Some(Err(error)) => {
                 let cause = error.explain("READ_TOKEN_FILE");
                 warnings.push(Some(Warning::RegistryUnreachable { cause }));
             }
         }
-        let is_news = |warning: &Warning| !matches!(warning, Warning::NodeUnreachable { node, .. } if self.down.contains(node));
-        warnings.into_iter().flatten().filter(is_news).collect()
+
+        let is_reported_by_registry = |warning: &Warning| match warning {
+            Warning::NodeUnreachable { node, .. } => self.unhealthy_node_names.contains(node),
+            _ => false,
+        };
+        warnings
+            .into_iter()
+            .flatten()
+            .filter(|warning| !is_reported_by_registry(warning))
+            .collect()
     }
 
     fn lacks_current_node(&self) -> bool {
@@ -217,69 +260,84 @@ impl Watch {
         // The registry reports on nodes that have not come up yet. A warning about them would
         // accompany every slow start of a chain.
         let has_come_up = |node: &Arc<Node>| node.was_ready() || node.address().is_some();
-        let awaits_start = self.named.is_empty() && !nodes.all().iter().any(has_come_up);
+        let awaits_start = self.configured_nodes.is_empty() && !nodes.all().iter().any(has_come_up);
 
         !awaits_start && !nodes.has_current()
     }
 
-    /// Opens a feed for the cached list, once that is of the pinned chain: a list from before the genesis must never be late.
+    /// Opens the registry's feed once the cached list belongs to the pinned chain. A list from
+    /// before the genesis is always polled, because it must never be out of date.
     fn open_registry_feed(&mut self, pinned: Option<Hash>) {
         if self.registry_feed.as_ref().is_none_or(Feed::is_spent)
-            && let Some((urls, (tag, list))) = self.registry.as_ref().zip(self.cached.as_ref())
+            && let Some((urls, (tag, list))) =
+                self.registry.as_ref().zip(self.cached_node_list.as_ref())
             && pinned.is_some()
             && list.genesis_hash == pinned
         {
-            let (token_file, ended) = (self.token_file.as_deref(), Arc::clone(&self.feed_ended));
+            let token_file = self.token_file.as_deref();
+            let ended = Arc::clone(&self.feed_ended);
             let client = &self.gateway.relay.client;
             self.registry_feed = client.registry_feed(urls, token_file, tag.clone(), ended);
         }
     }
 
-    fn open_feeds(&mut self) {
+    /// Keeps a feed open to each node that is ready and callable, and drops all other feeds.
+    fn open_node_feeds(&mut self) {
         let relay = &self.gateway.relay;
-        let is_wanted = |node: &Node| node.is_ready() && node.address().is_some();
-        self.feeds
-            .retain(|(node, feed)| is_wanted(node) && !feed.is_spent());
-        for node in relay.nodes.all().iter().filter(|node| is_wanted(node)) {
-            if !self.feeds.iter().any(|(of, _)| Arc::ptr_eq(of, node))
+        let needs_feed = |node: &Node| node.is_ready() && node.address().is_some();
+        self.node_feeds
+            .retain(|(node, feed)| needs_feed(node) && !feed.is_spent());
+
+        for node in relay.nodes.all().iter().filter(|node| needs_feed(node)) {
+            let has_feed = self
+                .node_feeds
+                .iter()
+                .any(|(source, _)| Arc::ptr_eq(source, node));
+            if !has_feed
                 && let Some(feed) = relay.client.node_feed(node, Arc::clone(&self.feed_ended))
             {
-                self.feeds.push((Arc::clone(node), feed));
+                self.node_feeds.push((Arc::clone(node), feed));
             }
         }
     }
 
-    async fn follow(&self) {
+    /// Gives the relay the current list of nodes, and fails over from the nodes that were removed.
+    async fn update_node_list(&self) {
         let relay = &self.gateway.relay;
-        let gone = relay
-            .nodes
-            .follow(self.named.iter().chain(&self.listed).cloned());
-        for node in gone {
+        let removed_nodes = relay.nodes.follow(
+            self.configured_nodes
+                .iter()
+                .chain(&self.registry_nodes)
+                .cloned(),
+        );
+        for node in removed_nodes {
             relay.lose(&node, GOSSIP_TIME).await;
         }
     }
 
-    /// Writes the pin if it changed. A full disk is no reason to stop serving.
-    async fn save(&mut self) -> Result<(), Warning> {
+    /// Writes the pin if it changed. A failure is only a warning, because a full disk is no reason
+    /// to stop serving.
+    async fn save_pin(&mut self) -> Result<(), Warning> {
         let genesis = self.gateway.relay.client.genesis();
         let Some((directory, genesis_hash)) = self.data_dir.clone().zip(genesis) else {
             return Ok(());
         };
+
         let pin = Pin {
             genesis_hash,
-            nodes: self.listed.clone(),
+            nodes: self.registry_nodes.clone(),
             floor: self.floor.clone(),
         };
-        if self.saved.as_ref() != Some(&pin) {
+        if self.saved_pin.as_ref() != Some(&pin) {
             let saved = spawn_blocking(move || pin.save(&directory).map(|()| pin)).await;
             let saved = saved.unwrap_or_else(|error| Err(error.into()));
-            self.saved = Some(saved.map_err(|error| Warning::PinNotSaved(error.kind()))?);
+            self.saved_pin = Some(saved.map_err(|error| Warning::PinNotSaved(error.kind()))?);
         }
         Ok(())
     }
 
     fn report(&mut self, found: Vec<Warning>) {
-        let warnings = self.log.update(found).to_vec();
+        let warnings = self.warning_log.update(found).to_vec();
         let count = warnings.len() as u64;
         self.gateway.warnings.send_replace(warnings);
         self.gateway.relay.metrics.warnings.set(count);
@@ -297,14 +355,15 @@ async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
             node.set_ready(is_ready);
             relay.nodes.found(node, &address, head);
         }
-        // One that is ready no more is cut off from the others, with what it took last. It counts as lost until the next
-        // probe, and serves reads from then on.
+        // A node that stops being ready is cut off from the others, and so are the transactions
+        // that it accepted last. It counts as lost until the next probe, and then serves reads.
         Probe::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
         Probe::Busy => {}
         Probe::Unavailable => relay.lose(node, GOSSIP_TIME).await,
         Probe::Failed(error) => {
             relay.lose(node, GOSSIP_TIME).await;
-            let (node, cause) = (node.place.name.clone(), error.explain("RPC_TOKEN_FILE"));
+            let node = node.place.name.clone();
+            let cause = error.explain("RPC_TOKEN_FILE");
             return Some(Warning::NodeUnreachable { node, cause });
         }
         Probe::OtherChain(genesis) => {

@@ -48,7 +48,7 @@ impl Backend for Socket {
         let caller = Caller {
             client: self.client,
             subscriber: Some(subscriber),
-            // The handshake does not tell ethers from viem.
+            // Assume a cache: the handshake does not distinguish ethers, which has one, from viem.
             may_cache_nonces: true,
             grant: self.grant.clone(),
         };
@@ -102,9 +102,10 @@ impl EventSource for Socket {
         full: bool,
         out: &mut Notifier,
     ) -> Result<(), RpcError> {
-        match full {
-            true => out.push(&tx.json),
-            false => out.push(&tx.hash),
+        if full {
+            out.push(&tx.json)
+        } else {
+            out.push(&tx.hash)
         }
     }
 
@@ -113,7 +114,8 @@ impl EventSource for Socket {
     }
 }
 
-/// The client cannot know what is missing, nor be sent another answer to the same call.
+/// Returns the reason for closing a connection on which a streamed answer broke off. The client
+/// cannot know what is missing, nor be sent another answer to the same call.
 fn broken_off() -> End {
     let reason = "the node failed within a large answer; connect again, and repeat the call";
     End::new(CloseCode::Again, reason)

@@ -1,4 +1,5 @@
-//! Reads and writes answers that the gateway holds whole, because it has to check them before a client gets a byte.
+//! Reads and writes answers that the gateway buffers completely, because it has to check them
+//! before a client gets the first byte.
 
 use std::{
     sync::Arc,
@@ -25,7 +26,7 @@ use crate::{
 
 /// Memory for other answers while the largest one is copied, as at a node.
 const OTHER_ANSWERS_BYTES: usize = 16 << 20;
-/// Largest error, bytes. It is decoded, which takes several times as much.
+/// Largest error object. Decoding an error takes several times its size in memory.
 pub(super) const MAX_ERROR_BYTES: usize = 256 << 10;
 /// Most items of a list: half a gigabyte of logs.
 const MAX_ITEMS: usize = 1 << 20;
@@ -49,7 +50,7 @@ impl Limits {
         }
     }
 
-    /// Writes the answer to a call up to its result.
+    /// Starts the answer to a call, by writing everything that precedes the result.
     pub(super) fn begin(&self, call: &Call) -> Result<AnswerBuffer, RpcError> {
         let deadline = CallDeadline::at(Instant::now() + ANSWER_TIMEOUT);
         let mut out = AnswerBuffer::result(&self.memory, self.max_bytes, deadline);
@@ -69,7 +70,7 @@ pub(super) async fn finish(mut out: AnswerBuffer) -> Result<Reply, RpcError> {
 pub(crate) struct RawResult(Bytes);
 
 #[derive(Deserialize)]
-struct Members<'a> {
+struct ResponseMembers<'a> {
     #[serde(borrow, default, deserialize_with = "present")]
     result: Option<&'a RawValue>,
     #[serde(borrow, default)]
@@ -78,7 +79,7 @@ struct Members<'a> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Item {
+struct ItemInBlock {
     /// Hexadecimal in logs, a JSON number in traces.
     block_number: Count,
 }
@@ -86,7 +87,7 @@ struct Item {
 impl RawResult {
     /// Returns the result or the error in an answer; `None` if it has neither.
     pub(crate) fn read(answer: &Bytes) -> Option<Result<Self, Refused>> {
-        let members: Members<'_> = serde_json::from_slice(answer).ok()?;
+        let members: ResponseMembers<'_> = serde_json::from_slice(answer).ok()?;
         Some(match members.error.map(RawValue::get) {
             Some(error) if error.len() > MAX_ERROR_BYTES => {
                 Err(RpcError::response_too_large().into())
@@ -96,7 +97,7 @@ impl RawResult {
         })
     }
 
-    /// Takes JSON that the gateway has written itself.
+    /// Wraps JSON that the gateway has written itself.
     pub(super) fn of_json(json: Bytes) -> Self {
         Self(json)
     }
@@ -111,7 +112,7 @@ impl RawResult {
 
     /// Returns the height of the block of a transaction or receipt.
     pub(crate) fn block_number(&self) -> Option<u64> {
-        let item: Item = serde_json::from_slice(&self.0).ok()?;
+        let item: ItemInBlock = serde_json::from_slice(&self.0).ok()?;
         Some(item.block_number.0)
     }
 
@@ -119,7 +120,7 @@ impl RawResult {
     pub(crate) fn items(&self) -> Option<Vec<(u64, &str)>> {
         let list: BoundedVec<&RawValue, MAX_ITEMS> = serde_json::from_slice(&self.0).ok()?;
         let items = list.0.into_iter().map(|raw| {
-            let item: Item = serde_json::from_str(raw.get()).ok()?;
+            let item: ItemInBlock = serde_json::from_str(raw.get()).ok()?;
             Some((item.block_number.0, raw.get()))
         });
         items.collect()

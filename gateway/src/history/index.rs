@@ -1,7 +1,8 @@
-//! Checks that the old node finds an early transaction by its hash. By default, geth and GoQuorum index only the last 2,350,000
-//! blocks, and answer `null` for older receipts.
+//! Checks that the old node finds an early transaction by its hash. By default, geth and GoQuorum
+//! index only the last 2,350,000 blocks, and answer `null` for older receipts.
 //!
-//! A chain may have hundreds of millions of empty blocks, so the search for a transaction is bounded, and may find none.
+//! A chain may have hundreds of millions of empty blocks, so the search for a transaction is
+//! bounded, and may find none.
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +13,13 @@ use serde_json::json;
 use super::old_node::Session;
 use crate::warnings::HistoryFault;
 
-/// Blocks that are read from the beginning of the chain, and then at even distances, if the bisection finds nothing.
+/// If the block that the bisection finds has no transaction, the search reads this many consecutive
+/// blocks from there, and as many again at even distances.
 const SAMPLES: u64 = 100;
 /// Pause after a search that failed, which may have used up the node's rate limit.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(600);
 
-/// What the search reads of a block; nothing if the node lacks it.
+/// The fields of a block that the search reads. They are empty if the node lacks the block.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Block {
@@ -27,53 +29,56 @@ struct Block {
 
 /// A transaction of the old chain.
 #[derive(Clone, Copy)]
-struct Sample {
+struct EarlyTransaction {
     height: u64,
     hash: B256,
 }
 
 #[derive(Clone, Copy, Default)]
-enum Search {
+enum SearchState {
     #[default]
     Due,
     FailedAt(Instant),
-    Done(Option<Sample>),
+    Done(Option<EarlyTransaction>),
 }
 
-/// The check, and its last verdict.
+/// The check of the old node's transaction index, and its last verdict.
 #[derive(Default)]
 pub(super) struct IndexCheck {
-    search: Search,
+    search: SearchState,
     /// The height of a block whose transaction the node does not find.
-    pub(super) unindexed: Option<u64>,
+    pub(super) unindexed_height: Option<u64>,
 }
 
 impl IndexCheck {
-    /// Asks for the receipt again. A fault leaves the verdict as it is: the probe reports those.
+    /// Searches for an early transaction if that is due, and asks the old node for its receipt. A
+    /// fault leaves the verdict unchanged, because the monitor's probe reports faults.
     pub(super) async fn advance(&mut self, old: &Session<'_>) {
         let is_due = match self.search {
-            Search::Due => true,
-            Search::FailedAt(time) => time.elapsed() >= SEARCH_INTERVAL,
-            Search::Done(_) => false,
+            SearchState::Due => true,
+            SearchState::FailedAt(failed_at) => failed_at.elapsed() >= SEARCH_INTERVAL,
+            SearchState::Done(_) => false,
         };
         if is_due {
-            self.search = match early_transaction(old).await {
-                Ok(found) => Search::Done(found),
-                Err(_) => Search::FailedAt(Instant::now()),
+            self.search = match find_early_transaction(old).await {
+                Ok(found) => SearchState::Done(found),
+                Err(_) => SearchState::FailedAt(Instant::now()),
             };
         }
-        let Search::Done(Some(Sample { height, hash })) = self.search else {
+
+        let SearchState::Done(Some(EarlyTransaction { height, hash })) = self.search else {
             return;
         };
         let receipt: Result<Option<IgnoredAny>, _> =
             old.ask("eth_getTransactionReceipt", &json!([hash])).await;
         if let Ok(receipt) = unless_refused(receipt) {
-            self.unindexed = receipt.is_none().then_some(height);
+            self.unindexed_height = receipt.is_none().then_some(height);
         }
     }
 }
 
-/// Counts a refusal, such as `pruned history unavailable`, as `null`. A rate limit says nothing about the data.
+/// Treats a refusal, such as `pruned history unavailable`, as `null`. A rate limit stays an error,
+/// because it says nothing about the data.
 fn unless_refused<T>(answer: Result<Option<T>, HistoryFault>) -> Result<Option<T>, HistoryFault> {
     match answer {
         Err(fault @ HistoryFault::Refuses { .. }) if fault.limit_code().is_none() => Ok(None),
@@ -88,19 +93,26 @@ async fn block(old: &Session<'_>, height: u64) -> Result<Block, HistoryFault> {
     Ok(unless_refused(block)?.unwrap_or_default())
 }
 
-async fn early_transaction(old: &Session<'_>) -> Result<Option<Sample>, HistoryFault> {
-    let last = old.last;
-    // Without block rewards, the state root first changes with the first transaction.
-    let initial = block(old, 0).await?.state_root;
-    let (mut unchanged, mut changed) = (0, last);
+async fn find_early_transaction(
+    old: &Session<'_>,
+) -> Result<Option<EarlyTransaction>, HistoryFault> {
+    let last = old.last_height;
+
+    // Bisect for the first block that changes the state root. Without block rewards, that block has
+    // the first transaction.
+    let initial_root = block(old, 0).await?.state_root;
+    let mut unchanged = 0;
+    let mut changed = last;
     while changed - unchanged > 1 {
         let middle = unchanged + (changed - unchanged) / 2;
-        if block(old, middle).await?.state_root == initial {
+        if block(old, middle).await?.state_root == initial_root {
             unchanged = middle;
         } else {
             changed = middle;
         }
     }
+
+    // With block rewards that block may be empty, so sample the later blocks too.
     let step = ((last - changed) / SAMPLES).max(1);
     let mut heights: Vec<u64> = (0..SAMPLES)
         .flat_map(|n| [changed + n, changed + n * step])
@@ -108,9 +120,10 @@ async fn early_transaction(old: &Session<'_>) -> Result<Option<Sample>, HistoryF
         .collect();
     heights.sort_unstable();
     heights.dedup();
+
     for height in heights {
         if let Some(&hash) = block(old, height).await?.transactions.first() {
-            return Ok(Some(Sample { height, hash }));
+            return Ok(Some(EarlyTransaction { height, hash }));
         }
     }
     Ok(None)

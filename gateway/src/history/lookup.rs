@@ -1,4 +1,5 @@
-//! Finds out whether a hash belongs to this chain, so that calls about it do not depend on the old node.
+//! Finds out whether a hash belongs to this chain, so that calls about such a hash do not depend on
+//! the old node.
 
 use std::{
     future::ready,
@@ -20,11 +21,12 @@ use crate::{
     reply::Reply,
 };
 
-/// Delay before all pools are asked. A healthy old node has answered by then, so reading old receipts does not load
-/// every node.
+/// Delay before all pools are asked. A healthy old node has answered by then, so reading old
+/// receipts does not put load on every node.
 const FAN_OUT_DELAY: Duration = Duration::from_millis(20);
 
-/// Returns the methods and calls that find a hash. In this order they also find a transaction that is dropped between them.
+/// Returns the calls that look up a hash, each with its method. Made in this order, they also find
+/// a transaction that is dropped between the two calls.
 fn lookups(key: Key) -> Vec<(&'static str, Bytes)> {
     let (methods, hash): (&[&'static str], _) = match key {
         Key::Block(hash) => (&["eth_getHeaderByHash"], hash),
@@ -44,33 +46,37 @@ async fn is_found(reply: Reply) -> bool {
         .is_ok_and(|reply| !reply.is_null())
 }
 
-/// Returns whether this gateway or one node knows a hash, which the method `tried` has not found.
-pub(super) async fn is_known(relay: &Relay, key: Key, tried: &str, seen: &HeadMark) -> bool {
+/// Returns whether this gateway or one node knows a hash that `tried_method` has not found.
+pub(super) async fn is_known(relay: &Relay, key: Key, tried_method: &str, seen: &HeadMark) -> bool {
     if let Key::Transaction(hash) = key
         && relay.sent().sent_at(Instant::now(), &hash).is_some()
     {
         return true;
     }
+
     for (method, lookup) in lookups(key) {
-        if method != tried && is_found(relay.relay(&lookup, &Route::Pool, seen).await).await {
+        if method != tried_method && is_found(relay.relay(&lookup, &Route::Pool, seen).await).await
+        {
             return true;
         }
     }
     false
 }
 
-/// Returns whether any pool holds or has dropped a transaction. One from another gateway may not have spread yet.
+/// Returns whether any node's pool holds or has dropped a transaction. All nodes are asked, because
+/// a transaction that came through another gateway may not have spread yet.
 pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
     // A follower has only the pool of its upstream, which `is_known` has asked.
     if matches!(key, Key::Block(_)) || relay.local.is_some() {
         return false;
     }
+
     sleep(FAN_OUT_DELAY).await;
-    let asked = FuturesUnordered::new();
+    let answers = FuturesUnordered::new();
     for node in relay.nodes.callable() {
-        asked.push(is_known_at(relay, node, key, seen));
+        answers.push(is_known_at(relay, node, key, seen));
     }
-    asked.any(ready).await
+    answers.any(ready).await
 }
 
 async fn is_known_at(relay: &Relay, node: Arc<Node>, key: Key, seen: &HeadMark) -> bool {

@@ -1,7 +1,8 @@
-//! Watches the old node in a task of its own, so that it cannot delay the failover of this chain's nodes.
+//! Watches the old node in a separate task, so that the old node cannot delay the failover of this
+//! chain's nodes.
 //!
-//! A hosted node bills by the call, so checks become rare while nothing changes. Clients lose nothing by that: each of their
-//! calls checks the node itself, and one that fails wakes the monitor.
+//! A hosted node bills by the call, so checks back off while nothing changes. That does not harm
+//! clients: each of their calls checks the node itself, and a failed call wakes the monitor.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,12 +21,13 @@ use crate::{
 
 /// Pause between two checks while the node fails, or has blocks that are not searched yet.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest pause: an outage that no client meets is noticed within this time.
+/// Longest pause between two checks. An outage that affects no client is noticed within this time.
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// Most blocks that one check searches for transactions: about a second of requests.
 const BLOCKS_PER_CHECK: u64 = 1_000;
 
-/// Starts the task, which ends with the receiver of its warnings.
+/// Starts the monitor, and returns the receiver of its warnings. Dropping the receiver ends the
+/// task.
 pub(crate) fn spawn(history: Arc<History>, relay: Relay) -> watch::Receiver<Vec<Warning>> {
     let (warnings, receiver) = watch::channel(Vec::new());
     let mut monitor = Monitor {
@@ -34,21 +36,26 @@ pub(crate) fn spawn(history: Arc<History>, relay: Relay) -> watch::Receiver<Vec<
         scan: FreezeScan::default(),
         index: IndexCheck::default(),
     };
+
     tokio::spawn(async move {
         let mut pause = Duration::ZERO;
         loop {
-            let found = monitor.check().await;
-            let is_settled = monitor.is_done(&found) && found == *warnings.borrow();
-            if warnings.send(found).is_err() {
+            let current = monitor.check().await;
+            let is_settled = monitor.is_check_complete(&current) && current == *warnings.borrow();
+            if warnings.send(current).is_err() {
                 return;
             }
-            pause = match is_settled {
-                true => (pause * 2).clamp(MIN_INTERVAL, MAX_INTERVAL),
-                false => Duration::ZERO,
+
+            pause = if is_settled {
+                (pause * 2).clamp(MIN_INTERVAL, MAX_INTERVAL)
+            } else {
+                Duration::ZERO
             };
+
+            // A failed client call cuts the pause short, but never below the minimum.
             sleep(MIN_INTERVAL).await;
-            let rest = pause.saturating_sub(MIN_INTERVAL);
-            let _ = timeout(rest, monitor.history.failed.notified()).await;
+            let remaining_pause = pause.saturating_sub(MIN_INTERVAL);
+            let _ = timeout(remaining_pause, monitor.history.call_failed.notified()).await;
         }
     });
     receiver
@@ -62,8 +69,9 @@ struct Monitor {
 }
 
 impl Monitor {
-    /// Returns whether the check that gave these warnings has seen all of a working node.
-    fn is_done(&self, warnings: &[Warning]) -> bool {
+    /// Returns whether the check that gave these warnings found the old node working, and has left
+    /// no blocks to scan.
+    fn is_check_complete(&self, warnings: &[Warning]) -> bool {
         let has_failed = warnings
             .iter()
             .any(|warning| matches!(warning, Warning::History(_)));
@@ -76,13 +84,14 @@ impl Monitor {
             Some(origin) if origin.is_zero() => return vec![Warning::HistoryUnused],
             Some(_) => {}
         }
-        let probed = self.history.old.probe(&self.relay).await;
+
+        let probed = self.history.old_node.probe(&self.relay).await;
         let was_up = self.relay.metrics.history_up.set(u64::from(probed.is_ok())) == 1;
         let fault = match probed {
             Ok(old) => {
                 if !was_up {
                     tracing::info!(
-                        last_block = old.last,
+                        last_block = old.last_height,
                         "serving old history from HISTORY_URL"
                     );
                 }
@@ -94,12 +103,16 @@ impl Monitor {
             }
             Err(fault) => Some(fault),
         };
-        let not_frozen = self.scan.found.map(Warning::HistoryNotFrozen);
+
+        let not_frozen = self
+            .scan
+            .first_non_empty_height
+            .map(Warning::HistoryNotFrozen);
         fault
             .map(Warning::History)
             .into_iter()
             .chain(not_frozen)
-            .chain(self.index.unindexed.map(Warning::HistoryNotIndexed))
+            .chain(self.index.unindexed_height.map(Warning::HistoryNotIndexed))
             .collect()
     }
 }
@@ -109,8 +122,8 @@ impl Monitor {
 struct FreezeScan {
     /// The blocks after the import are empty up to this height.
     empty_up_to: u64,
-    /// The first block that is not.
-    found: Option<u64>,
+    /// The first block after the import that has a transaction.
+    first_non_empty_height: Option<u64>,
     /// Whether the last check has left blocks to search.
     is_behind: bool,
 }
@@ -118,16 +131,20 @@ struct FreezeScan {
 impl FreezeScan {
     async fn advance(&mut self, old: &Session<'_>, chain_id: u64) -> Result<(), HistoryFault> {
         let head: u64 = old.ask::<U64>("eth_blockNumber", &json!([])).await?.to();
-        // In a rehearsal, which has another chain ID, the old chain stays in use.
-        if head <= old.last
+
+        // There is nothing to scan if the old node has no later blocks, or if they are this
+        // chain's. The same holds in a rehearsal, which has another chain ID and leaves the old
+        // chain in use.
+        if head <= old.last_height
             || old.ask::<U64>("eth_chainId", &json!([])).await? != U64::from(chain_id)
             || old.serves_this_chain().await?
         {
             *self = Self::default();
             return Ok(());
         }
-        // The node may have been rolled back.
-        self.empty_up_to = self.empty_up_to.min(head).max(old.last);
+
+        // Resume no higher than the old node's head, because the node may have been rolled back.
+        self.empty_up_to = self.empty_up_to.min(head).max(old.last_height);
         let blocks = self.empty_up_to + 1..=head.min(self.empty_up_to + BLOCKS_PER_CHECK);
         for height in blocks {
             let block = json!([U64::from(height)]);
@@ -135,12 +152,15 @@ impl FreezeScan {
                 .ask("eth_getBlockTransactionCountByNumber", &block)
                 .await?;
             if !count.ok_or(HistoryFault::Lacks(height))?.is_zero() {
-                (self.found, self.is_behind) = (Some(height), false);
+                self.first_non_empty_height = Some(height);
+                self.is_behind = false;
                 return Ok(());
             }
             self.empty_up_to = height;
         }
-        (self.found, self.is_behind) = (None, self.empty_up_to < head);
+
+        self.first_non_empty_height = None;
+        self.is_behind = self.empty_up_to < head;
         Ok(())
     }
 }

@@ -33,13 +33,13 @@ use crate::{
 /// A directory with a copy. It may be missing or incomplete at first, and be repaired later.
 pub(super) struct OldCopy {
     directory: PathBuf,
-    /// The copy as of the last check, if that could open it.
+    /// The open copy. Each inspection reopens it, and leaves `None` if that fails.
     opened: Mutex<Option<Arc<ChainCopy>>>,
-    /// The files in which calls have met damage, each with its version at that time.
+    /// The files that calls have found corrupt, each with its version at that time.
     damaged: Mutex<Vec<(PathBuf, FileVersion)>>,
 }
 
-/// The inode of a file and the time of its last change, of which any repair alters one.
+/// The inode of a file and its ctime (seconds, nanoseconds). Any repair changes one of them.
 type FileVersion = Option<(u64, i64, i64)>;
 
 fn version_of(path: &Path) -> FileVersion {
@@ -57,7 +57,7 @@ impl OldCopy {
     }
 
     /// Reads the manifest again, which an import may have replaced. Fails if a file is missing, or
-    /// has not changed since a call met damage in it. It reads no blocks, so other damage stays
+    /// is unchanged since a call found it corrupt. No blocks are read, so other corruption stays
     /// unknown until a client or `axolotl genesis verify` finds it.
     pub(super) async fn inspect(self: &Arc<Self>) -> Result<(), HistoryFault> {
         self.blocking(|this| {
@@ -123,13 +123,14 @@ impl OldCopy {
         Ok(copy)
     }
 
-    /// Reads from the disk on a blocking thread, and remembers any damage that this meets.
+    /// Reads from the disk on a blocking thread, and records any file that is found corrupt.
     async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce(&Self) -> Result<T, CopyError> + Send + 'static,
     ) -> Result<T, HistoryFault> {
         let this = Arc::clone(self);
-        let task = spawn_blocking(move || read(&this).inspect_err(|error| this.note(error)));
+        let task =
+            spawn_blocking(move || read(&this).inspect_err(|error| this.record_damage(error)));
 
         let outcome = task.await.map_err(|_| HistoryFault::Unreadable)?;
         outcome.map_err(|error| HistoryFault::Copy {
@@ -137,7 +138,7 @@ impl OldCopy {
         })
     }
 
-    fn note(&self, error: &CopyError) {
+    fn record_damage(&self, error: &CopyError) {
         let CopyError::Damaged(path) = error else {
             return;
         };

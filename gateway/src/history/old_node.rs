@@ -1,5 +1,5 @@
-//! Requests to the old node. The one at `HISTORY_URL` has its own HTTP client, which knows no token
-//! of this chain.
+//! Requests to the old node. A node at `HISTORY_URL` is called with a separate HTTP client, which
+//! knows no token of this chain.
 
 use std::{
     sync::{
@@ -42,9 +42,10 @@ use crate::{
     warnings::HistoryFault,
 };
 
-/// Calls of clients at one time. Besu accepts 80 connections by default, and there may be several gateways.
+/// Most concurrent client calls. Besu accepts 80 connections by default, and there may be several
+/// gateways.
 const MAX_CALLS: usize = 24;
-/// Time for a client's call, and for the wait before it: what a node gives a request.
+/// Timeout of a client's call, and of its wait for a permit. A node gives a request the same time.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a lookup of one block or transaction.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,11 +106,11 @@ pub(super) struct OldNode {
     sources: Sources,
     limits: Limits,
     genesis: OnceCell<Genesis>,
-    /// The URL of the server that last showed that block, and when.
+    /// The URL of the last server that was verified to have the genesis block's parent, and when.
     last_check: Mutex<Option<(String, Instant)>>,
-    /// How long that server is not checked again.
+    /// How long `last_check` stays valid.
     check_ttl: Duration,
-    calls: Semaphore,
+    call_permits: Semaphore,
     /// Whether the last probe timed out. Calls then fail at once.
     is_hung: AtomicBool,
 }
@@ -117,7 +118,8 @@ pub(super) struct OldNode {
 impl OldEndpoint {
     /// Returns the node at `HISTORY_URL`.
     pub(super) fn named(url: &Url, outbound: &Outbound, trust: Trust) -> reqwest::Result<Self> {
-        // `CA_FILE` usually holds only this chain's CA, which has not signed the old node's certificate.
+        // Trust the system's CAs too. `CA_FILE` usually holds only this chain's CA, which has not
+        // signed the old node's certificate.
         let trust = match trust {
             Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
             fixed => fixed.with_system(),
@@ -146,15 +148,15 @@ impl OldNode {
             genesis: OnceCell::new(),
             last_check: Mutex::default(),
             check_ttl,
-            calls: Semaphore::new(MAX_CALLS),
+            call_permits: Semaphore::new(MAX_CALLS),
             is_hung: AtomicBool::new(false),
         }
     }
 
-    /// Checks the node for one call of a client. A periodic check would let a node that was just wiped or replaced
-    /// answer "no logs".
+    /// Checks the node, and opens a session for one call of a client. With only a periodic check, a
+    /// node that was just wiped or replaced could answer "no logs".
     pub(super) async fn open(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
-        let permit = timeout(CALL_TIMEOUT, self.calls.acquire()).await;
+        let permit = timeout(CALL_TIMEOUT, self.call_permits.acquire()).await;
         let permit = permit.ok().and_then(Result::ok).ok_or(HistoryFault::Busy)?;
         if self.is_hung.load(Relaxed) {
             return Err(HistoryFault::Timeout);
@@ -170,11 +172,13 @@ impl OldNode {
         }
 
         let checked = self.check(relay, None).await;
-        self.is_hung
-            .store(matches!(checked, Err(HistoryFault::Timeout)), Relaxed);
+        let has_timed_out = matches!(checked, Err(HistoryFault::Timeout));
+        self.is_hung.store(has_timed_out, Relaxed);
         checked
     }
 
+    /// Returns a session with the first source that has the old chain's last block, or else the
+    /// fault of the first source.
     async fn check<'a>(
         &'a self,
         relay: &Relay,
@@ -193,7 +197,7 @@ impl OldNode {
                 node: self,
                 source,
                 genesis,
-                last: genesis.parent.number.to(),
+                last_height: genesis.parent.number.to(),
                 _permit: None,
             };
             match session.check_last_block().await {
@@ -228,7 +232,9 @@ impl OldNode {
             cause: endpoint.route.failure(&error.without_url()),
         })?;
         let status = response.status();
-        // Servers send errors with any status: Nethermind a limit with 503, hosted endpoints with 429.
+
+        // Read the body whatever the status is, because servers send JSON-RPC errors with any
+        // status: Nethermind reports a limit with 503, and hosted endpoints with 429.
         let max_bytes = match status {
             StatusCode::OK => self.limits.max_bytes,
             _ => MAX_ERROR_BYTES,
@@ -242,6 +248,7 @@ impl OldNode {
                 None => HistoryFault::Unexpected { status, quote },
             }
         };
+
         let reply = Reply::read(response).await?;
         let body = match reply.read_to_end(&self.limits.memory, max_bytes).await {
             Ok(body) => body,
@@ -249,9 +256,11 @@ impl OldNode {
             Err(EventError::Refused(limit)) => return Ok(Err(limit.into())),
             Err(EventError::Unavailable) => return Err(HistoryFault::Unreadable),
         };
+
         match (RawResult::read(&body), status) {
             (Some(answer), StatusCode::OK) => Ok(answer),
-            // Like a revert, it may quote the client, who could test guesses by what gets hidden.
+            // Do not censor this error. Like a revert, it may quote the client's input, and the
+            // client could test guesses of a secret by seeing what gets hidden.
             (Some(Err(why)), StatusCode::BAD_REQUEST) => Ok(Err(why)),
             (Some(Err(why)), _) => Ok(Err(why.censored(|text| endpoint.secrets.hide(text)))),
             _ => Err(unexpected(&body)),
@@ -275,14 +284,14 @@ async fn read_genesis(relay: &Relay) -> Option<Genesis> {
     })
 }
 
-/// The old node, which has just shown the block that this chain continues.
+/// Access to an old node that was just verified to have the block that this chain continues.
 pub(super) struct Session<'a> {
     node: &'a OldNode,
-    /// The source that has shown the block. No other one is asked in this session.
+    /// The verified source. No other source is asked in this session.
     source: Source<'a>,
     genesis: Genesis,
-    /// Height of that block.
-    pub(super) last: u64,
+    /// The height of the old chain's last block, which is the parent of this chain's genesis.
+    pub(super) last_height: u64,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
@@ -292,19 +301,20 @@ impl Session<'_> {
         let endpoint = match &self.source {
             Source::Server(endpoint) => endpoint,
             Source::Copy(copy) => {
-                let found = timeout(LOOKUP_TIMEOUT, copy.hash_at(self.last)).await;
+                let found = timeout(LOOKUP_TIMEOUT, copy.hash_at(self.last_height)).await;
                 return self.check_last_hash(found.map_err(|_| HistoryFault::Timeout)??);
             }
         };
-        let is_recent = |(url, at): &(String, Instant)| {
-            *url == endpoint.url && at.elapsed() < self.node.check_ttl
+
+        let is_recent = |(url, checked_at): &(String, Instant)| {
+            *url == endpoint.url && checked_at.elapsed() < self.node.check_ttl
         };
         if self.node.last_check.lock().as_ref().is_some_and(is_recent) {
             return Ok(());
         }
 
-        let found = self.hash_at(self.last).await?;
-        self.check_last_hash(found.ok_or(HistoryFault::Lacks(self.last))?)?;
+        let found = self.hash_at(self.last_height).await?;
+        self.check_last_hash(found.ok_or(HistoryFault::Lacks(self.last_height))?)?;
         *self.node.last_check.lock() = Some((endpoint.url.clone(), Instant::now()));
         Ok(())
     }
@@ -315,7 +325,7 @@ impl Session<'_> {
             return Ok(());
         }
         Err(HistoryFault::OtherChain {
-            height: self.last,
+            height: self.last_height,
             found,
             expected,
         })
@@ -330,10 +340,10 @@ impl Session<'_> {
     /// Returns whether the source is a gateway or follower of this chain. Its blocks after the last
     /// old one are then ours, and no sign that the old chain still runs.
     pub(super) async fn serves_this_chain(&self) -> Result<bool, HistoryFault> {
-        let Some(own) = self.genesis.hash else {
+        let Some(genesis_hash) = self.genesis.hash else {
             return Ok(false);
         };
-        Ok(self.hash_at(self.last + 1).await? == Some(own))
+        Ok(self.hash_at(self.last_height + 1).await? == Some(genesis_hash))
     }
 
     async fn send(
@@ -347,7 +357,8 @@ impl Session<'_> {
         }
     }
 
-    /// Makes a client's call. The inner error is about the call, such as a revert or an answer that is too large.
+    /// Makes a client's call. The inner error is about the call, such as a revert or an answer that
+    /// is too large.
     pub(super) async fn call(
         &self,
         method: &str,
@@ -377,7 +388,9 @@ impl Session<'_> {
         }
     }
 
-    /// Returns the height for a hash. What is pending there, or in a later block, never happened on this chain.
+    /// Returns the height of the block or transaction with this hash. Anything that is pending at
+    /// the old node, or in a block after the last imported one, never happened on this chain and
+    /// gives `None`.
     pub(super) async fn height_of(&self, key: Key) -> Result<Option<u64>, HistoryFault> {
         let height = match key {
             Key::Block(hash) => {
@@ -394,6 +407,6 @@ impl Session<'_> {
         };
         Ok(height
             .map(|height| height.to::<u64>())
-            .filter(|height| *height <= self.last))
+            .filter(|height| *height <= self.last_height))
     }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{call::Call, reply::Refused};
 
-/// A hash, which does not show its chain.
+/// A hash that a call looks up. Unlike a height, it does not show which chain it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     Block(B256),
@@ -24,7 +24,7 @@ pub(crate) enum Key {
 pub(crate) struct SplitRange {
     /// The first and last block in the old chain.
     pub(super) old: (u64, u64),
-    /// The same in this chain, if the range reaches it.
+    /// The first and last block in this chain, if the range extends that far.
     pub(super) new: Option<(u64, BlockParam)>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct SplitRange {
 pub(crate) enum Plan {
     /// The block at this height, or its state.
     Block(u64),
-    /// What has this hash, unless this chain knows it.
+    /// The block or transaction with this hash, unless this chain knows the hash.
     Hash(Key),
     /// Logs or traces.
     Range(SplitRange),
@@ -48,7 +48,8 @@ enum Subject {
     Traces,
 }
 
-/// The allow list: no other method reaches the old node.
+/// Returns how a method names its blocks. This is the allow list: a method for which it returns
+/// `None` never reaches the old node.
 fn subject(method: &str) -> Option<Subject> {
     Some(match method {
         "debug_getRawBlock"
@@ -78,7 +79,8 @@ fn subject(method: &str) -> Option<Subject> {
         | "ots_getBlockTransactions"
         | "trace_block"
         | "trace_replayBlockTransactions" => Subject::Block(0),
-        // A fee history that ends in this chain is cut off at the origin: sending must not depend on the old node.
+        // A fee history that ends in this chain is cut off at the origin, because sending a
+        // transaction must not depend on the old node.
         "eth_feeHistory" | "eth_getTransactionCount" => Subject::Block(1),
         "debug_getRawTransaction"
         | "debug_traceTransaction"
@@ -112,11 +114,13 @@ struct TraceBounds {
 }
 
 impl Plan {
-    /// Returns `None` for a call that this chain's nodes answer alone. They also explain invalid parameters.
+    /// Returns what a call needs from the old chain, or `None` if this chain's nodes answer it
+    /// alone. That includes a call with invalid parameters.
     pub(crate) fn of(call: &Call, origin: Origin) -> Option<Self> {
         let last = origin.height().0.checked_sub(1)?;
         let subject = subject(&call.method).filter(|_| call.id.is_some())?;
         let params = call.positional().ok()?;
+
         match subject {
             Subject::Block(index) => {
                 // Otterscan sends heights as JSON numbers.
@@ -151,29 +155,31 @@ fn split(from: BlockParam, to: BlockParam, last: u64) -> Option<SplitRange> {
     let BlockParam::Number(from) = from else {
         return None;
     };
-    let (end, new) = match to {
+    let (old_end, new) = match to {
         BlockParam::Number(to) if to <= last => (to, None),
         to => (last, Some((last + 1, to))),
     };
-    (from <= end).then_some(SplitRange {
-        old: (from, end),
+    (from <= old_end).then_some(SplitRange {
+        old: (from, old_end),
         new,
     })
 }
 
-/// Returns the parameters for the old node. Objects that name blocks keep only the members that were read here: geth
-/// ignores the case of keys, and would take `BlockNumber` for a block.
+/// Returns the parameters for the old node. An object that names blocks keeps only the members that
+/// the gateway has read. geth ignores the case of keys, so it would otherwise accept an unchecked
+/// `BlockNumber` as the block.
 pub(super) fn forwarded_params(call: &Call) -> Result<Value, Refused> {
     let mut params: Value = call.params().map_err(Refused::invalid)?;
-    let (index, kept): (usize, &[&str]) = match subject(&call.method) {
+    let (index, kept_keys): (usize, &[&str]) = match subject(&call.method) {
         Some(Subject::Block(index)) => (index, &["blockHash", "blockNumber", "requireCanonical"]),
         Some(Subject::Logs) => (0, &["address", "blockHash", "topics"]),
         Some(Subject::Traces) => (0, &["fromAddress", "mode", "toAddress"]),
         Some(Subject::Transaction) | None => return Ok(params),
     };
+
     if let Some(Value::Object(members)) = params.get_mut(index) {
         members.retain(|key, value| {
-            kept.contains(&key.as_str()) && !value.is_null() && *value != json!([])
+            kept_keys.contains(&key.as_str()) && !value.is_null() && *value != json!([])
         });
     }
     Ok(params)

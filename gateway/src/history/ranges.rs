@@ -47,15 +47,16 @@ impl Page {
 }
 
 /// The joined list so far.
-struct List {
+struct JoinedList {
     out: AnswerBuffer,
     len: usize,
     max_len: usize,
-    /// Exempt from `max_len`, as at a node: no smaller range exists.
+    /// The items of this block are exempt from `max_len`, as at a node, because the client cannot
+    /// ask for a smaller range.
     first_block: u64,
 }
 
-impl List {
+impl JoinedList {
     fn extend(&mut self, items: &[(u64, &str)]) -> Result<(), RpcError> {
         for (height, item) in items {
             if self.len >= self.max_len && *height > self.first_block {
@@ -98,27 +99,41 @@ impl Search<'_> {
             "trace_filter" => (Page::read(self.call)?, usize::MAX),
             _ => (Page::default(), self.limits.max_logs),
         };
-        let mut list = List {
+        let mut list = JoinedList {
             out: self.limits.begin(self.call)?,
             len: 0,
             max_len,
             first_block: self.range.old.0,
         };
         list.out.push(b"[")?;
-        let old = self.search_old(page).await?;
-        list.extend(&self.in_range(&old)?)?;
-        drop(old);
-        let count = page
+
+        let old_result = self.search_old(page).await?;
+        list.extend(&self.in_range(&old_result)?)?;
+        // Free the memory of the first result before the second one is read.
+        drop(old_result);
+
+        let remaining_count = page
             .count
             .map(|count| count.saturating_sub(list.len as u64));
-        if let Some((from, to)) = self.range.new.filter(|_| count != Some(0)) {
-            let after = match list.len {
-                0 if page.after > 0 => self.left_to_skip(page.after).await?,
-                _ => 0,
+        let is_page_full = remaining_count == Some(0);
+        if let Some((from, to)) = self.range.new
+            && !is_page_full
+        {
+            // If the old chain has returned no item, some of the items to skip may be in this
+            // chain.
+            let after = if list.len == 0 && page.after > 0 {
+                self.left_to_skip(page.after).await?
+            } else {
+                0
             };
-            let new = self.search_new(from, to, Page { after, count }).await?;
-            list.extend(&new.items().ok_or_else(unreadable)?)?;
+            let new_page = Page {
+                after,
+                count: remaining_count,
+            };
+            let new_result = self.search_new(from, to, new_page).await?;
+            list.extend(&new_result.items().ok_or_else(unreadable)?)?;
         }
+
         list.out.push(b"]")?;
         Ok(answer::finish(list.out).await?)
     }
@@ -172,13 +187,15 @@ impl Search<'_> {
 
     fn params(&self, from: u64, to: BlockParam, page: Page) -> Result<Value, Refused> {
         let mut params = forwarded_params(self.call)?;
-        // The plan has read this object.
+
+        // Indexing cannot panic: `Plan::of` has already parsed this parameter as an object.
         let filter = &mut params[0];
         filter["fromBlock"] = json!(U64::from(from));
         filter["toBlock"] = match to {
             BlockParam::Number(to) => json!(U64::from(to)),
             _ => json!("latest"),
         };
+
         if page.after > 0 {
             filter["after"] = json!(page.after);
         }

@@ -16,13 +16,16 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Relay, is_refused_for, is_send_left_to_others};
 use crate::nodes::Node;
 
-/// Senders whose transactions are resubmitted at one time.
-const SENDERS_AT_ONCE: usize = 16;
-/// Longest attempt. Requests for nonces wait for the first one, and the next node may hang as well.
+/// How many senders have their transactions resubmitted concurrently.
+const MAX_CONCURRENT_SENDERS: usize = 16;
+/// The time limit of one attempt. Requests for nonces wait for the first attempt, and the next node
+/// may hang as well.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Shorter than a block, so that an attempt meets the room that each block makes.
+/// The pause between attempts. It is shorter than a block, so that an attempt finds the room that
+/// each block frees in the pool.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Afterwards, the transactions are left to the journal of the failed node.
+/// How long attempts continue. Afterwards, the transactions are left to the journal of the failed
+/// node.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Calls by sender and nonce.
@@ -62,7 +65,9 @@ pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
         relay.resubmissions.begin(*sender);
     }
     attempt(relay, &mut backlog).await;
-    let (relay, node) = (relay.clone(), failed.place.name.clone());
+
+    let relay = relay.clone();
+    let node = failed.place.name.clone();
     tokio::spawn(async move {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while !backlog.is_empty() {
@@ -79,22 +84,26 @@ pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
     });
 }
 
+/// Resubmits as much of the backlog as nodes take, and removes the senders that are done.
 async fn attempt(relay: &Relay, backlog: &mut Backlog) {
-    let mut senders = Vec::new();
+    let mut sends = Vec::new();
     for (sender, calls) in backlog.iter_mut() {
-        senders.push(send_in_order(relay, *sender, calls));
+        sends.push(send_in_order(relay, *sender, calls));
     }
-    let all = stream::iter(senders)
-        .buffer_unordered(SENDERS_AT_ONCE)
+    let all_sends = stream::iter(sends)
+        .buffer_unordered(MAX_CONCURRENT_SENDERS)
         .count();
-    // After a timeout, the rest is still in the backlog.
-    let _ = timeout(ATTEMPT_TIMEOUT, all).await;
+
+    // A timeout loses nothing: the calls that were not sent are still in the backlog.
+    let _ = timeout(ATTEMPT_TIMEOUT, all_sends).await;
+
     for (sender, _) in backlog.extract_if(.., |_, calls| calls.is_empty()) {
         relay.resubmissions.end(sender);
     }
 }
 
-/// Stops at the first call that no node takes: a busy node refuses what is behind a gap.
+/// Sends a sender's calls in nonce order. Stops at the first call that no node takes, because a
+/// busy node refuses the transactions after a nonce gap.
 async fn send_in_order(relay: &Relay, sender: Address, calls: &mut BTreeMap<u64, Bytes>) {
     while let Some(first) = calls.first_entry()
         && send(relay, sender, first.get()).await

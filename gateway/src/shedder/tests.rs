@@ -52,9 +52,9 @@ fn clients_that_await_each_batch_are_not_shed_while_the_nodes_accept_everything(
         }
 
         // A queue that keeps growing is still shed.
-        let limit = shedder.limit;
+        let max_in_flight = shedder.max_in_flight;
         flood(&mut shedder, now, BATCH);
-        assert!(shedder.in_flight <= limit + BURST_TRANSACTIONS + BATCH);
+        assert!(shedder.in_flight <= max_in_flight + BURST_TRANSACTIONS + BATCH);
     }
 }
 
@@ -108,7 +108,10 @@ fn a_full_pool_backs_its_client_off_once_for_each_sender() {
     let (mut shedder, now) = overloaded();
     drain(&mut shedder, now, FULL);
     assert_eq!(shedder.decide(now, other(), 1), Pass::All);
-    assert_eq!(shedder.decide(now, flooder(), BACK_OFF), Pass::Above(TIP));
+    assert_eq!(
+        shedder.decide(now, flooder(), BACK_OFF_TRANSACTIONS),
+        Pass::Above(TIP)
+    );
     assert_eq!(shedder.decide(now, flooder(), 1), Pass::All);
 }
 
@@ -181,7 +184,10 @@ fn a_follower_beyond_its_share_still_passes_its_other_clients() {
         shedder.enter(flooding, TIP);
     }
 
-    assert_eq!(shedder.by_client.held_through(flooding), ALLOWANCE / 2);
+    assert_eq!(
+        shedder.in_flight_by_client.held_through(flooding),
+        ALLOWANCE / 2
+    );
     assert_eq!(shedder.decide(now, path(&[1, 9]), 8), Pass::All);
     assert_eq!(shedder.decide(now, other(), 1), Pass::All);
 }
@@ -202,7 +208,7 @@ fn invented_addresses_do_not_end_a_back_off_and_are_forgotten() {
     }
 
     // One in nine passes without any forwarded address too. The allowance was paid back.
-    assert_eq!(passed, offered as usize / (BACK_OFF + 1));
+    assert_eq!(passed, offered as usize / (BACK_OFF_TRANSACTIONS + 1));
     shedder.advance(now + WINDOW);
     assert!(shedder.back_off.is_empty());
 }

@@ -137,7 +137,7 @@ async fn a_refused_batch_turns_no_refusal_into_a_success() {
 }
 
 #[tokio::test]
-async fn what_one_node_sets_aside_goes_to_another() {
+async fn a_transaction_that_one_node_sets_aside_goes_to_another() {
     for refusing in 0..2 {
         let nodes = [Node::start(1), Node::start(1)];
         let client = Client::before(&nodes.each_ref()).await;

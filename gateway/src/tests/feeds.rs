@@ -95,7 +95,7 @@ impl Fed {
     }
 
     fn lost(&self) -> u64 {
-        self.client.gateway.relay.metrics.lost.get()
+        self.client.gateway.relay.metrics.lost_nodes.get()
     }
 }
 

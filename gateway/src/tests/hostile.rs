@@ -29,7 +29,7 @@ async fn long_inputs_are_neither_kept_nor_repeated() {
 }
 
 #[tokio::test]
-async fn a_node_cannot_end_the_gateway_by_its_height() {
+async fn a_huge_height_from_a_node_does_not_crash_the_gateway() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
     node.chain().height = u64::MAX;

@@ -46,7 +46,7 @@ async fn a_node_of_an_earlier_release_gets_each_read_alone() {
 }
 
 #[tokio::test]
-async fn a_deferred_read_goes_alone_and_so_do_the_next() {
+async fn a_deferred_read_and_the_following_reads_are_not_merged() {
     for refuses_batches in [false, true] {
         let node = Node::start(1);
         let client = merging(&[&node]).await;
@@ -58,7 +58,7 @@ async fn a_deferred_read_goes_alone_and_so_do_the_next() {
             assert_eq!(concurrently(&client, &calls).await, results);
             assert_eq!(node.chain().batches, [6]);
         }
-        assert_eq!(client.gateway.relay.metrics.repeated.get(), 0);
+        assert_eq!(client.gateway.relay.metrics.retried_calls.get(), 0);
     }
 }
 

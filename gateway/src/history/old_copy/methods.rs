@@ -19,10 +19,10 @@ use serde_json::{
 /// Why a call has no result.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// The fault of the call.
+    /// The call is invalid, or a copy cannot answer it.
     #[error(transparent)]
     Call(#[from] RpcError),
-    /// The fault of the copy.
+    /// The copy cannot be read.
     #[error(transparent)]
     Copy(#[from] CopyError),
 }
@@ -49,7 +49,7 @@ pub(super) fn answer(
 
     let written = match method {
         "eth_chainId" => out.push_json(&U64::from(copy.chain_id())),
-        "eth_blockNumber" => out.push_json(&copy.heights().map(|all| U64::from(*all.end()))),
+        "eth_blockNumber" => out.push_json(&copy.heights().map(|range| U64::from(*range.end()))),
 
         "eth_getBlockByHash" | "eth_getBlockByNumber" => {
             let has_whole_transactions = call.params.optional(1)?.unwrap_or(false);
@@ -63,7 +63,7 @@ pub(super) fn answer(
             out.push_json(&call.body()?.map(|body| U64::from(body.transactions.len())))
         }
 
-        // A block with uncles is not copied.
+        // The import copies no block that has uncles, so there are never any.
         "eth_getUncleCountByBlockHash" | "eth_getUncleCountByBlockNumber" => {
             out.push_json(&call.body()?.map(|_| U64::ZERO))
         }
@@ -123,7 +123,7 @@ fn write_block(
 }
 
 fn header_alone(mut block: CopiedBlock) -> Map<String, Value> {
-    // It is the size of the whole block. Clients disagree on that of a header, and geth omits it.
+    // `size` is that of the whole block. Clients disagree on the size of a header; geth omits it.
     block.header.remove("size");
     block.header.remove("uncles");
     block.header.remove("withdrawals");
@@ -159,7 +159,8 @@ impl Lookup<'_> {
         }
     }
 
-    /// Otterscan sends heights as JSON numbers.
+    /// Reads the first parameter as a block. A JSON number is accepted too: Otterscan sends heights
+    /// in that form.
     fn block_param(&self) -> Result<BlockParam, RpcError> {
         let as_number = |_| self.params.required(0).map(BlockParam::Number);
         self.params.required(0).or_else(as_number)
