@@ -1,10 +1,11 @@
 //! Posts alerts to `ALERT_WEBHOOK_URL`, for installations without Prometheus.
 //!
-//! [`book`] is pure: it compares the registry's status and events with the alerts that are open, and returns what is to be
-//! sent. A condition is one alert until it is over, however often it is seen; then it is sent once more, as resolved.
-//! [`sender`] repeats each alert until the receiver takes it; one that fails holds up no other. Between them is a bounded
-//! queue: a receiver that is away for long costs alerts, and never memory or the registry's work. `journal` carries open
-//! alerts over to the next process.
+//! [`book`] is pure: it compares the registry's status and events with the open alerts, and returns
+//! the alerts to send. A condition fires one alert, however often it is seen, and a second,
+//! resolved alert when it ends. [`sender`] retries each alert until the receiver accepts it, and a
+//! failing alert delays no other. A bounded queue connects the two, so a long outage of the
+//! receiver loses alerts, but neither exhausts memory nor blocks the registry. `journal` carries
+//! open alerts over to the next process.
 
 pub mod book;
 pub(crate) mod journal;
@@ -31,9 +32,11 @@ use crate::{
     service::{Registry, ServiceError},
 };
 
-/// Interval at which the status is compared without an event: some conditions begin and end without one.
+/// How often the status is checked between events, because some conditions begin and end without an
+/// event.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// Alerts that wait for the receiver: all that a network of the largest size has at once, some times over.
+/// The most alerts that may wait for delivery: several times as many as the largest network has at
+/// once.
 const QUEUE: usize = 256;
 
 /// Settings of the alerts.
@@ -41,7 +44,7 @@ const QUEUE: usize = 256;
 pub struct AlertSettings {
     /// Address that alerts are posted to. It may hold a secret, and is never logged.
     pub url: reqwest::Url,
-    /// Key of the signatures; unset, alerts are not signed.
+    /// The key that signs alerts. Without a key, alerts are not signed.
     pub secret: Option<BearerToken>,
     /// CAs that the receiver's certificate may come from.
     pub trust: Trust,
@@ -49,7 +52,7 @@ pub struct AlertSettings {
     pub proxy: Option<reqwest::Proxy>,
     /// Form of the messages.
     pub format: Format,
-    /// The least severity that is sent.
+    /// The minimum severity of the alerts that are sent.
     pub least: Severity,
     /// Shortens the delays of alerts, for tests.
     pub timer_divisor: u32,
@@ -64,8 +67,9 @@ impl fmt::Debug for AlertSettings {
     }
 }
 
-/// Compares and sends until the registry ends. `started` is the event of this start of the registry, the first one that is
-/// sent: it may say that the store is lost.
+/// Raises and sends alerts until the registry shuts down. `started` is the ID of the event that
+/// records this start of the registry. That event is the first to be sent, because it may report
+/// that the store is lost.
 pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
     let (queue, alerts) = mpsc::channel(QUEUE);
     let book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
@@ -77,6 +81,7 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
             return;
         }
     };
+
     let ending = registry.ending().clone();
     tokio::select! {
         () = ending.cancelled() => {}
@@ -113,40 +118,51 @@ pub async fn test(settings: AlertSettings) -> anyhow::Result<String> {
         node: None,
         message: "Test alert from Axolotl; no action is needed".to_owned(),
     };
+
     let sender = Sender::new(settings)?;
     sender.post(sender.body(&alert)).await?;
     Ok("The receiver accepted a test alert.\n".to_owned())
 }
 
-/// Follows events after `last`, and the status.
+/// Watches the status and the events after `last_event_id`, and queues the resulting alerts.
 async fn watch(
     registry: &Registry,
     mut book: AlertBook,
-    mut last: u64,
+    mut last_event_id: u64,
     queue: mpsc::Sender<Alert>,
     mut deliveries: broadcast::Receiver<Alert>,
 ) -> Result<(), ServiceError> {
-    let mut newest = registry.newest_event();
-    let (mut stored, known_at) = registry.open_alerts().await?;
-    book.resume(stored.firing(), known_at);
-    let (mut journal, mut alerts) = (stored.clone(), stored.undelivered());
+    let mut newest_event = registry.newest_event();
+
+    // Continue with the alerts that an earlier process left open or undelivered.
+    let (mut stored_journal, failures_known_at) = registry.open_alerts().await?;
+    book.resume(stored_journal.firing(), failures_known_at);
+    let mut journal = stored_journal.clone();
+    let mut alerts = stored_journal.undelivered();
+
     loop {
-        newest.borrow_and_update();
+        newest_event.borrow_and_update();
         let status = registry.status().await?;
+
         loop {
-            let events: Vec<Event> = registry.events_after(last).await?;
+            let events: Vec<Event> = registry.events_after(last_event_id).await?;
             let Some(event) = events.last() else { break };
-            last = event.id;
+            last_event_id = event.id;
+
             let now = registry.now();
             let unplanned = events.iter().filter(|event| !is_planned(event, &status));
             alerts.extend(unplanned.filter_map(|event| book.event(now, event)));
         }
         alerts.extend(book.compare(registry.now(), &status));
+
+        // Store the alerts before queueing them, so that the next process knows about every
+        // condition that the receiver may have seen.
         alerts.iter().for_each(|alert| journal.queue(alert));
-        if journal != stored {
+        if journal != stored_journal {
             registry.store_open_alerts(journal.clone()).await?;
-            stored = journal.clone();
+            stored_journal = journal.clone();
         }
+
         for alert in alerts.drain(..) {
             let code = alert.code.clone();
             if queue.try_send(alert).is_err() {
@@ -157,8 +173,9 @@ async fn watch(
                 );
             }
         }
+
         tokio::select! {
-            changed = newest.changed() => if changed.is_err() { return Ok(()) },
+            changed = newest_event.changed() => if changed.is_err() { return Ok(()) },
             Ok(alert) = deliveries.recv() => journal.deliver(&alert),
             () = sleep(LOOK_INTERVAL) => {}
         }

@@ -1,7 +1,7 @@
-//! Files with secrets of the registry: the authority key, the tokens of operators and readers, and tokens for nodes.
+//! The registry's secret files: the authority key, admin and read tokens, and tokens for nodes.
 //!
-//! The authority key is made at the first start and never again: once the store knows its public half, a
-//! missing or different key ends the program. Secrets are never logged.
+//! The authority key is generated only at the first start. Once the store holds its public key, a
+//! missing or different key stops the program. Secrets are never logged.
 
 use std::{
     fs, io,
@@ -86,16 +86,17 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> SecretError + '_ {
     }
 }
 
-/// Writes a temporary file, syncs it, and has it placed under its name; then syncs the directory. So the file is
-/// never seen incomplete.
-fn write(
+/// Writes a file atomically, so that it is never seen incomplete. Writes and syncs a temporary
+/// file, calls `install` to give it its final name, and then syncs the directory.
+fn write_atomically(
     path: &Path,
     mode: u32,
     content: &[u8],
-    place: impl FnOnce(&Path, &Path) -> io::Result<()>,
+    install: impl FnOnce(&Path, &Path) -> io::Result<()>,
 ) -> Result<(), SecretError> {
     let dir = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(dir).map_err(io_error(dir))?;
+
     let temporary = path.with_extension(format!("{}.tmp", hex::encode(random_bytes::<4>())));
     let written = fs::OpenOptions::new()
         .write(true)
@@ -106,24 +107,27 @@ fn write(
             file.write_all(content)?;
             file.sync_all()
         })
-        .and_then(|()| place(&temporary, path))
+        .and_then(|()| install(&temporary, path))
         .map_err(io_error(path));
+
     let removed = match fs::remove_file(&temporary) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(io_error(&temporary)(e)),
         _ => Ok(()),
     };
     written.and(removed)?;
+
     fs::File::open(dir)
         .and_then(|dir| dir.sync_all())
         .map_err(io_error(dir))
 }
 
-/// Writes a file where there is none yet; an existing one stays as it is.
+/// Writes a file unless it exists already.
 ///
 /// # Errors
 /// When the file cannot be written.
 pub fn write_if_absent(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
-    write(path, mode, content, |temporary, path| {
+    write_atomically(path, mode, content, |temporary, path| {
+        // Unlike a rename, a hard link never overwrites an existing file.
         match fs::hard_link(temporary, path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             other => other,
@@ -131,28 +135,31 @@ pub fn write_if_absent(path: &Path, mode: u32, content: &[u8]) -> Result<(), Sec
     })
 }
 
-/// Writes a file, or replaces it as a whole.
+/// Creates or replaces a file atomically.
 ///
 /// # Errors
 /// When the file cannot be written.
 pub fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
-    write(path, mode, content, |temporary, path| {
+    write_atomically(path, mode, content, |temporary, path| {
         fs::rename(temporary, path)
     })
 }
 
-/// Writes a token into a file that only its owner may read; replaces another one.
+/// Writes a token to a file that only its owner may read, replacing any other token.
 ///
 /// # Errors
 /// When the file cannot be written.
 pub fn write_token(path: &Path, token: &Token) -> Result<(), SecretError> {
     let line = token.reveal();
-    if read_if_there(path).is_ok_and(|there| there.as_deref() == Some(line.as_str())) {
+    let is_unchanged =
+        read_if_there(path).is_ok_and(|existing| existing.as_deref() == Some(line.as_str()));
+    if is_unchanged {
         return Ok(());
     }
     replace(path, 0o400, line.as_bytes())
 }
 
+/// Returns the trimmed content of a file, or `None` if the file does not exist.
 pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> {
     match user_file::read(path) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
@@ -161,7 +168,8 @@ pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> 
     }
 }
 
-/// Reads an authority key, with its password if it is encrypted; `None` when the file is not there.
+/// Reads an authority key, decrypting it with the password if necessary. Returns `None` if the file
+/// does not exist.
 ///
 /// # Errors
 /// When the file cannot be read, holds no key, needs another password, or others may read it.
@@ -169,30 +177,38 @@ pub fn read_key(path: &Path, password: Option<&str>) -> Result<Option<KeyPair>, 
     let Some(text) = read_if_there(path)?.map(Zeroizing::new) else {
         return Ok(None);
     };
-    let content = |fault| SecretError::Content {
+
+    let content_error = |fault| SecretError::Content {
         path: path.to_owned(),
         fault,
     };
-    let key = key_file::read(&text, password).map_err(|fault| content(fault.into()))?;
+    let key = key_file::read(&text, password).map_err(|fault| content_error(fault.into()))?;
+
     let mode = fs::metadata(path)
         .map_err(io_error(path))?
         .permissions()
         .mode();
-    if mode & 0o007 != 0 {
+    let others_have_access = mode & 0o007 != 0;
+    if others_have_access {
         let mode = mode & 0o777;
-        return Err(content(ContentFault::Readable { mode }));
+        return Err(content_error(ContentFault::Readable { mode }));
     }
-    if mode & 0o070 != 0 {
-        // Kubernetes gives the files of a volume to the group of the pod whenever it mounts the volume (fsGroup).
+
+    let group_has_access = mode & 0o070 != 0;
+    if group_has_access {
+        // Repair the mode instead of failing: Kubernetes gives the pod's group access to the files
+        // of a volume whenever it mounts the volume (fsGroup).
         match fs::set_permissions(path, fs::Permissions::from_mode(0o600)) {
             Ok(()) => {
                 tracing::info!(path = %path.display(), "the group could read the authority key; its mode is now 600");
             }
-            // A mounted Secret belongs to root, and the pod reads it through that group.
+            // A mounted Secret is read-only and belongs to root, so the pod needs the group's
+            // access to read it.
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
             Err(error) => return Err(io_error(path)(error)),
         }
     }
+
     Ok(Some(key))
 }
 
@@ -204,7 +220,8 @@ pub fn write_key(path: &Path, key: &KeyPair, password: Option<&str>) -> Result<(
     write_if_absent(path, 0o600, key_file::write(key, password).as_bytes())
 }
 
-/// Loads the authority key; makes one when neither file nor store has one.
+/// Loads the authority key, or generates one if neither the file nor the store has a key.
+/// `on_record` is the public key in the store.
 ///
 /// # Errors
 /// When the file cannot be used, or its key is not that of the store.
@@ -227,6 +244,7 @@ pub fn load_or_make_key(
             return load_or_make_key(path, password, Some(key.public()));
         }
     };
+
     match on_record {
         Some(expected) if expected != key.public() => Err(SecretError::Authority {
             path: path.to_owned(),
@@ -254,7 +272,7 @@ pub fn read_bearer_token(
     }
 }
 
-/// Reads such a file; creates it with a random token when it is not there.
+/// Reads a file of admin or read tokens. Creates it with a random token if it does not exist.
 ///
 /// # Errors
 /// When the file can neither be read nor written.
@@ -265,6 +283,7 @@ pub fn read_or_make_bearer_token(
     if let Some(token) = read_bearer_token(path, format)? {
         return Ok(token);
     }
+
     write_if_absent(path, 0o400, hex::encode(random_bytes::<32>()).as_bytes())?;
     read_bearer_token(path, format)?.ok_or_else(|| SecretError::Content {
         path: path.to_owned(),

@@ -1,7 +1,9 @@
-//! Back-ups of the registry: its store and settings, the authority key and the key's appointment, in one encrypted file.
+//! Backups of the registry: its store and settings, the authority key and the key's appointment, in
+//! one encrypted file.
 //!
-//! A back-up is as old as its file, and the chain goes on. A registry on a restored store is refused by the nodes until an
-//! operator has it take over (see [`StoreCopy`]); what it lacks it learns from them.
+//! The chain moves on after a backup is taken. Nodes therefore refuse a registry on a restored
+//! store until an operator orders a takeover (see [`StoreCopy`]). The registry then learns from the
+//! nodes what its store lacks.
 
 use axolotl_common::{Appointment, KeyPair, registry_backup};
 use axolotl_settings::saved::SavedSettings;
@@ -9,21 +11,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::{service::wall_ms, store::StoreCopy};
 
-/// The JSON document of a back-up.
+/// The JSON document of a backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Contents {
-    /// Wall clock, milliseconds since 1970.
+    /// When the backup was taken, in milliseconds since 1970.
     pub made_ms: u64,
-    /// Appointment of the authority key, where the genesis names another one.
+    /// The appointment of the authority key, if the genesis names a different key.
     pub appointment: Option<Box<Appointment>>,
     /// Everything in the store.
     pub store: StoreCopy,
-    /// The settings, with the files that they name. Back-ups of earlier releases lack them.
+    /// The settings, with the files that they name. Backups of earlier releases lack them.
     #[serde(default)]
     pub settings: Option<SavedSettings>,
 }
 
-/// Returns the bytes of a back-up. Takes a fraction of a second, and 32 MiB.
+/// Returns an encrypted backup. Encryption takes a fraction of a second and 32 MiB of memory.
 pub fn encrypted(
     password: &str,
     key: Option<&KeyPair>,

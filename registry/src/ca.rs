@@ -1,10 +1,13 @@
-//! The registry's own certificate authority, by which other machines recognise it over TLS.
+//! The registry's own certificate authority (CA), by which other machines recognise the registry
+//! over TLS.
 //!
-//! Its key derives from a signature of the authority key, as the secrets of tokens do. So each registry with this authority key has the same CA,
-//! one that was made again by `adopt` or from a back-up included, and nodes recognise it with the tokens that they have. Another
-//! authority key brings another CA.
+//! Like the secrets of tokens, the CA's key derives from a signature of the authority key. Every
+//! registry with the same authority key therefore has the same CA, even one rebuilt by `adopt` or
+//! from a backup, and nodes recognise it with the tokens that they already have. A different
+//! authority key yields a different CA.
 //!
-//! The registry's certificate is made at its start and has no end: its key is in the memory of the process only, and is lost with it.
+//! The registry's server certificate is issued at startup and never expires, because its key exists
+//! only in the memory of the process.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -31,48 +34,51 @@ use zeroize::Zeroizing;
 
 use crate::authority::{SecretError, replace};
 
-/// A key of the curve P-256 in PKCS #8 (RFC 5958, RFC 5915): this, the secret number, [`PUBLIC`], the public point.
-const SECRET: [u8; 36] = [
+/// The fixed start of a P-256 key in PKCS #8 (RFC 5958, RFC 5915). The secret scalar,
+/// [`PKCS8_BEFORE_PUBLIC`] and the public point follow.
+const PKCS8_BEFORE_SECRET: [u8; 36] = [
     0x30, 0x81, 0x87, 0x02, 0x01, 0x00, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02,
     0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x04, 0x6d, 0x30, 0x6b, 0x02,
     0x01, 0x01, 0x04, 0x20,
 ];
-const PUBLIC: [u8; 5] = [0xa1, 0x44, 0x03, 0x42, 0x00];
+const PKCS8_BEFORE_PUBLIC: [u8; 5] = [0xa1, 0x44, 0x03, 0x42, 0x00];
 
-/// The authority for certificates of one registry.
+/// The certificate authority of a registry.
 pub struct CertificateAuthority {
     key: rcgen::KeyPair,
     certificate: Certificate,
 }
 
-/// Returns the secret number that belongs to a signature of the authority.
-fn secret(signature: &[u8; 64]) -> SecretKey {
-    // One hash in four thousand million is no number of the curve.
-    let mut numbers = (0..=u8::MAX).map(|attempt| {
-        let hasher = Sha256::new().chain_update(signature);
-        Zeroizing::new(<[u8; 32]>::from(hasher.chain_update([attempt]).finalize()))
-    });
-    let key = numbers.find_map(|number| SecretKey::from_slice(number.as_slice()).ok());
-    key.expect("one of 256 hashes is below the order")
+/// Derives the CA's secret key from a signature of the authority key.
+fn derive_secret_key(signature: &[u8; 64]) -> SecretKey {
+    // About one hash in four billion is not a valid P-256 scalar, so retry with a counter.
+    (0..=u8::MAX)
+        .map(|attempt| {
+            let hasher = Sha256::new().chain_update(signature);
+            Zeroizing::new(<[u8; 32]>::from(hasher.chain_update([attempt]).finalize()))
+        })
+        .find_map(|scalar| SecretKey::from_slice(scalar.as_slice()).ok())
+        .expect("one of 256 hashes is below the order")
 }
 
 impl CertificateAuthority {
-    /// Derives the authority for certificates from the registry authority's signature over [`domain::CA_KEY`].
+    /// Derives the CA from the authority key's signature over [`domain::CA_KEY`].
     pub fn derive(signature: &[u8; 64]) -> Self {
-        let secret = secret(signature);
-        let number = Zeroizing::new(<[u8; 32]>::from(secret.to_bytes()));
+        let secret = derive_secret_key(signature);
+        let scalar = Zeroizing::new(<[u8; 32]>::from(secret.to_bytes()));
         let public = secret.public_key().to_sec1_point(false);
         let parts = [
-            SECRET.as_slice(),
-            number.as_slice(),
-            &PUBLIC,
+            PKCS8_BEFORE_SECRET.as_slice(),
+            scalar.as_slice(),
+            &PKCS8_BEFORE_PUBLIC,
             public.as_bytes(),
         ];
         let document = PrivatePkcs8KeyDer::from(parts.concat());
-        let key = rcgen::KeyPair::from_pkcs8_der_and_sign_algo(&document, &PKCS_ECDSA_P256_SHA256);
-        let key = key.expect("the document is one of this algorithm");
+        let key = rcgen::KeyPair::from_pkcs8_der_and_sign_algo(&document, &PKCS_ECDSA_P256_SHA256)
+            .expect("the document is one of this algorithm");
+
         let mut params = CertificateParams::default();
-        params.distinguished_name = name("Axolotl registry CA");
+        params.distinguished_name = common_name("Axolotl registry CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let certificate = params.self_signed(&key);
@@ -92,40 +98,52 @@ impl CertificateAuthority {
         self.certificate.pem()
     }
 
-    /// Writes the certificate to a file, unless that holds one of this key: each signature differs, and would look like a new CA.
+    /// Writes the certificate to a file, unless the file already holds a certificate for this key.
+    /// Every signature differs, so a rewritten file would look like a new CA.
     ///
     /// # Errors
     /// When the file cannot be written.
     pub fn publish(&self, path: &Path) -> Result<(), SecretError> {
-        let (text, key) = (
-            std::fs::read(path).unwrap_or_default(),
-            self.key.public_key_der(),
-        );
-        let found: Vec<_> = CertificateDer::pem_slice_iter(&text).collect();
-        match found.as_slice() {
-            [Ok(only)] if only.windows(key.len()).any(|part| part == key) => Ok(()),
+        let existing_pem = std::fs::read(path).unwrap_or_default();
+        let public_key = self.key.public_key_der();
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(&existing_pem).collect();
+
+        match certificates.as_slice() {
+            [Ok(only)]
+                if only
+                    .windows(public_key.len())
+                    .any(|part| part == public_key) =>
+            {
+                Ok(())
+            }
             _ => replace(path, 0o644, self.pem().as_bytes()),
         }
     }
 
-    /// Returns a certificate for a registry at these names, and its key.
+    /// Issues a server certificate for these host names, and returns it with its key.
     ///
     /// # Errors
-    /// When a name has other characters than those of ASCII.
+    /// When a name is not ASCII.
     pub fn issue(&self, names: &[String]) -> Result<CertifiedKey, rcgen::Error> {
-        let own = [
+        let loopback_addresses = [
             IpAddr::from(Ipv4Addr::LOCALHOST),
             Ipv6Addr::LOCALHOST.into(),
         ];
-        let own = own.iter().map(ToString::to_string);
-        let fixed = [REGISTRY_NAME, "localhost"].map(str::to_owned);
-        let names: Vec<String> = fixed.into_iter().chain(own).chain(names.to_vec()).collect();
+        let fixed_names = [REGISTRY_NAME, "localhost"].map(str::to_owned);
+        let names: Vec<String> = fixed_names
+            .into_iter()
+            .chain(loopback_addresses.iter().map(ToString::to_string))
+            .chain(names.to_vec())
+            .collect();
+
         let mut params = CertificateParams::new(names)?;
-        params.distinguished_name = name("Axolotl registry");
+        params.distinguished_name = common_name("Axolotl registry");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
+
         let key = rcgen::KeyPair::generate()?;
         let issued = params.signed_by(&key, &self.certificate, &self.key)?;
+
         let chain = vec![issued.der().clone(), self.certificate.der().clone()];
         let private = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let certified = CertifiedKey::from_der(chain, private, &tls::provider());
@@ -133,22 +151,22 @@ impl CertificateAuthority {
     }
 }
 
-fn name(text: &str) -> DistinguishedName {
+fn common_name(text: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, text);
     name
 }
 
-/// What a registry derives from signatures of its authority.
+/// The keys that a registry derives from signatures of its authority key.
 pub struct Derived {
-    /// The authority for certificates.
+    /// The certificate authority.
     pub ca: CertificateAuthority,
-    /// The key of all tokens, which name the CA.
+    /// The key from which all tokens derive. The tokens carry the hash of the CA.
     pub tokens: TokenDerivationKey,
 }
 
 impl Derived {
-    /// Derives both from the signatures over [`domain::TOKEN_KEY`] and [`domain::CA_KEY`].
+    /// Derives the keys from the signatures over [`domain::TOKEN_KEY`] and [`domain::CA_KEY`].
     pub fn new(token_key: &[u8; 64], ca_key: &[u8; 64]) -> Self {
         let ca = CertificateAuthority::derive(ca_key);
         Self {
@@ -157,7 +175,7 @@ impl Derived {
         }
     }
 
-    /// Derives both from the authority key.
+    /// Derives the keys from the authority key.
     pub fn of(authority: &KeyPair) -> Self {
         let sign = |message| Zeroizing::new(authority.sign(message).0);
         Self::new(&sign(domain::TOKEN_KEY), &sign(domain::CA_KEY))

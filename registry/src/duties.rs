@@ -1,4 +1,4 @@
-//! What an active registry does without being asked.
+//! The background tasks of an active registry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,24 +20,25 @@ use crate::{
 pub struct Duties {
     /// Starts and stops nodes.
     pub runtime: Arc<dyn Runtime>,
-    /// What the runtime reports.
+    /// The changes that the runtime reports.
     pub changes: mpsc::Receiver<RuntimeChange>,
     /// Interval of the reconciler.
     pub scale_interval: Duration,
     /// Whether the recovery lease is in the store, which replicas share.
     pub has_stored_lease: bool,
-    /// Signs records, where the authority key is kept elsewhere.
+    /// The command that signs records, if the authority key is kept outside the registry.
     pub signing: Option<SigningCommand>,
     /// Where alerts go.
     pub alerts: Option<AlertSettings>,
-    /// The last event from before this start.
+    /// The ID of the first event that may raise an alert; see [`alerts::run`].
     pub started: u64,
     /// The collector of traces.
     pub traces: Option<Url>,
 }
 
 impl Duties {
-    /// Adds the tasks to a set. Boxed, so that they are compiled here and not in the caller.
+    /// Spawns the tasks into `tasks`. The futures are boxed, so that they are compiled here and not
+    /// in the caller.
     ///
     /// # Errors
     /// When the lease cannot be read, or the registry has ended.
@@ -48,7 +49,9 @@ impl Duties {
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
             let runtime = self.runtime;
-            // Before the first step of a recovery, which must wait for the lease.
+
+            // Set up the lease before the recovery task starts, because a recovery must wait for
+            // the lease.
             if self.has_stored_lease {
                 registry.renew_stored_lease().await?;
                 tasks.spawn(registry.clone().keep_stored_lease().boxed());
@@ -61,12 +64,14 @@ impl Duties {
                     .await?;
                 tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
             }
+
             let reconciler =
                 Reconciler::new(registry.clone(), runtime, self.changes, self.scale_interval)
                     .await?;
             tasks.spawn(reconciler.run().boxed());
             tasks.spawn(registry.clone().watch_deadlines().boxed());
             tasks.spawn(registry.clone().run_recovery().boxed());
+
             if let Some(command) = self.signing {
                 tasks.spawn(signer_probe::run(registry.clone(), command.clone()).boxed());
                 tasks.spawn(registry.clone().sign_records(command).boxed());
@@ -77,6 +82,7 @@ impl Duties {
             if let Some(collector) = self.traces {
                 tasks.spawn(traces::run(registry.clone(), collector).boxed());
             }
+
             Ok(())
         })
     }

@@ -1,10 +1,11 @@
 //! A client for the part of etcd's API that replicas use: transactions and leases.
 //!
-//! It speaks to etcd's JSON gateway (`/v3/…`, etcd 3.4 or later) with the program's HTTP client; a gRPC stack would add a second
-//! HTTP implementation and `protoc` to the build. Keys are relative to the prefix in `STORE_URL`.
+//! The client calls etcd's JSON gateway (`/v3/…`, etcd 3.4 or later) with the program's HTTP
+//! client, because a gRPC stack would add a second HTTP implementation and `protoc` to the build.
+//! Keys are relative to the prefix in `STORE_URL`.
 //!
-//! A call tries each endpoint once, beginning with the last one that answered. It may therefore be executed twice, and callers
-//! make their transactions idempotent.
+//! A call tries each endpoint once, starting with the last one that answered. A call may therefore
+//! be executed twice, so callers must make their transactions idempotent.
 
 mod address;
 pub mod members;
@@ -29,12 +30,13 @@ use serde_json::{Value, json};
 
 pub use self::address::EtcdAddress;
 
-/// Timeout of a call at one endpoint. A replica must get past a dead member well within its lease.
+/// The timeout of a call to one endpoint. A replica must fail over from a dead member well before
+/// its lease expires.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// What a call gets in addition for each MiB that it writes.
+/// The additional timeout for each MiB that a call writes.
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(4);
 /// Timeout for reading the whole store.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
+const LARGE_READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How to reach etcd.
 #[derive(Clone, Debug)]
@@ -67,13 +69,13 @@ pub enum EtcdError {
 }
 
 impl EtcdError {
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Unavailable { .. })
     }
 }
 
-/// The id of a lease; 0 is none.
+/// The ID of a lease. 0 means no lease.
 pub type LeaseId = i64;
 
 /// An operation in a transaction.
@@ -102,8 +104,11 @@ pub(crate) enum Op {
 
 impl Op {
     pub(crate) fn put(key: impl Into<String>, value: Vec<u8>) -> Self {
-        let (key, lease) = (key.into(), 0);
-        Self::Put { key, value, lease }
+        Self::Put {
+            key: key.into(),
+            value,
+            lease: 0,
+        }
     }
 
     pub(crate) fn get(key: &str) -> Self {
@@ -140,7 +145,8 @@ pub(crate) enum Compare {
     LeasedBy(&'static str, LeaseId),
 }
 
-/// Operations for when all conditions hold, and for when one does not.
+/// An etcd transaction. It runs `success` if all conditions in `compare` hold, and otherwise
+/// `failure`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
     pub(crate) compare: Vec<Compare>,
@@ -173,7 +179,8 @@ pub(crate) struct TransactionResult {
 pub struct Etcd {
     address: Arc<EtcdAddress>,
     http: reqwest::Client,
-    preferred: Arc<AtomicUsize>,
+    /// The index of the endpoint that last answered, which the next call tries first.
+    preferred_endpoint: Arc<AtomicUsize>,
 }
 
 impl fmt::Display for Etcd {
@@ -192,7 +199,7 @@ impl Etcd {
         Ok(Self {
             address: Arc::new(settings.address.clone()),
             http: http.build()?,
-            preferred: Arc::default(),
+            preferred_endpoint: Arc::default(),
         })
     }
 
@@ -200,9 +207,9 @@ impl Etcd {
         &self,
         transaction: &Transaction,
     ) -> Result<TransactionResult, EtcdError> {
-        let bytes: usize = transaction.success.iter().map(Op::value_len).sum();
-        let extra = TIMEOUT_PER_MIB.mul_f64(bytes as f64 / f64::from(1 << 20));
-        self.transact_within(transaction, CALL_TIMEOUT + extra)
+        let written_bytes: usize = transaction.success.iter().map(Op::value_len).sum();
+        let write_allowance = TIMEOUT_PER_MIB.mul_f64(written_bytes as f64 / f64::from(1 << 20));
+        self.transact_within(transaction, CALL_TIMEOUT + write_allowance)
             .await
     }
 
@@ -225,12 +232,12 @@ impl Etcd {
         self.read_within(reads, CALL_TIMEOUT).await
     }
 
-    /// As [`Self::read`], for megabytes.
+    /// Works like [`Self::read`], with a timeout that suits megabytes of data.
     pub(crate) async fn read_large<const N: usize>(
         &self,
         reads: [Op; N],
     ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
-        self.read_within(reads, LOAD_TIMEOUT).await
+        self.read_within(reads, LARGE_READ_TIMEOUT).await
     }
 
     async fn read_within<const N: usize>(
@@ -243,6 +250,7 @@ impl Etcd {
             ..Transaction::default()
         };
         let result = self.transact_within(&transaction, timeout).await?;
+
         let found = result.found.try_into().map_err(|_| EtcdError::Refused {
             endpoint: self.to_string(),
             message: "its response is incomplete".to_owned(),
@@ -250,6 +258,7 @@ impl Etcd {
         Ok((result.cluster, found))
     }
 
+    /// Creates a lease that expires after `ttl` unless it is renewed.
     pub(crate) async fn grant(&self, ttl: Duration) -> Result<LeaseId, EtcdError> {
         let request = json!({ "TTL": ttl.as_secs() });
         let lease: wire::Lease = self.call("lease/grant", &request, CALL_TIMEOUT).await?;
@@ -266,10 +275,12 @@ impl Etcd {
     /// Ends a lease, and deletes its keys.
     pub(crate) async fn revoke(&self, lease: LeaseId) -> Result<(), EtcdError> {
         let request = json!({ "ID": lease.to_string() });
-        let revoked = self.call::<Value>("lease/revoke", &request, CALL_TIMEOUT);
-        revoked.await.map(drop)
+        self.call::<Value>("lease/revoke", &request, CALL_TIMEOUT)
+            .await
+            .map(drop)
     }
 
+    /// Calls a method at each endpoint in turn, until one succeeds.
     async fn call<T: DeserializeOwned>(
         &self,
         method: &str,
@@ -277,7 +288,8 @@ impl Etcd {
         timeout: Duration,
     ) -> Result<T, EtcdError> {
         let endpoints = self.address.endpoints();
-        let first = self.preferred.load(Ordering::Relaxed);
+        let first = self.preferred_endpoint.load(Ordering::Relaxed);
+
         let mut faults = Vec::new();
         for index in (first..endpoints.len()).chain(0..first) {
             let endpoint = &endpoints[index];
@@ -286,18 +298,23 @@ impl Etcd {
                 .await
             {
                 Ok(response) => {
-                    self.preferred.store(index, Ordering::Relaxed);
+                    self.preferred_endpoint.store(index, Ordering::Relaxed);
                     return Ok(response);
                 }
                 Err(fault) => faults.push((endpoint, fault)),
             }
         }
+
+        // Some refusals may concern a single member. Such a refusal is final only if every
+        // endpoint refuses; otherwise a member that is unavailable may accept the call later.
         let all_refuse = faults
             .iter()
             .all(|(_, fault)| matches!(fault, EndpointError::Refused(_)));
-        let refusal = faults.iter().find(|(_, fault)| {
-            matches!(fault, EndpointError::Refused(failure) if all_refuse || !failure.may_concern_one_member())
+        let refusal = faults.iter().find(|(_, fault)| match fault {
+            EndpointError::Refused(failure) => all_refuse || !failure.may_concern_one_member(),
+            _ => false,
         });
+
         Err(match refusal {
             Some((endpoint, fault)) => EtcdError::Refused {
                 endpoint: (*endpoint).clone(),
@@ -325,7 +342,9 @@ impl Etcd {
     ) -> Result<T, EndpointError> {
         let post = self.http.post(format!("{url}/v3/{method}"));
         let response = post.json(request).timeout(timeout).send().await?;
-        let (status, body) = (response.status(), response.bytes().await?);
+        let status = response.status();
+        let body = response.bytes().await?;
+
         if let (StatusCode::OK, Ok(response)) = (status, serde_json::from_slice(&body)) {
             return Ok(response);
         }
@@ -366,12 +385,12 @@ fn explain(error: &reqwest::Error) -> String {
         }
         None => {
             let cause = http_client::root_cause(error);
-            return match error.is_connect() {
-                true => cause,
-                false => format!(
-                    "{cause}; if it uses TLS, STORE_URL must begin with etcds://, and it may need STORE_CERT_FILE"
-                ),
-            };
+            if error.is_connect() {
+                return cause;
+            }
+            return format!(
+                "{cause}; if it uses TLS, STORE_URL must begin with etcds://, and it may need STORE_CERT_FILE"
+            );
         }
     };
     hint.to_owned()

@@ -1,9 +1,9 @@
 //! The registry introduces nodes to one another, watches them, and starts processes.
 //!
-//! The registry is needed to join and to heal, never to order transactions: without it, running nodes
-//! continue.
+//! Nodes need the registry to join, and the network needs it to heal. It plays no part in ordering
+//! transactions, so running nodes continue without it.
 //!
-//! # How data passes through
+//! # Data flow
 //! ```text
 //! HTTP ──> http ──┐                       ┌──> core (pure: decides, returns effects and an answer)
 //!                 ├──> service (one lock) ┼──> store (sled or etcd; synced before anything is visible)
@@ -11,16 +11,16 @@
 //!   ^             │
 //!   └─────────────┘
 //! ```
-//! [`axolotl_registry_core`] decides everything, without clock, input or output. [`service::Registry`] owns
-//! the core and the store: it passes inputs to the core and performs the effects in order. [`http`] turns
-//! requests into inputs. [`reconciler`] observes the [`runtime`], asks for a plan, and has the runtime carry
-//! it out. An action is durable before it is performed, so that a registry killed at any instruction leaves
-//! neither orphans nor duplicates.
+//! [`axolotl_registry_core`] makes every decision, without a clock or I/O. [`service::Registry`]
+//! owns the core and the store: it passes inputs to the core and performs the effects in order.
+//! [`http`] turns requests into inputs. [`reconciler`] observes the [`runtime`], asks the core for
+//! a plan, and has the runtime carry the plan out. An action is durable before it is performed, so
+//! a registry that is killed at any instruction leaves neither orphaned nor duplicate nodes.
 //!
 //! # Guarantees
 //! - There is one genesis: it is written once, and synced before anyone sees it.
-//! - A registration that was answered with 200 survives a kill.
-//! - The number of a label is never used twice, and the numbers of directives and events only grow.
+//! - A registration that was answered with 200 survives a crash of the registry.
+//! - The number in a node's label is never reused, and directive and event numbers only grow.
 
 pub mod alerts;
 pub mod authority;

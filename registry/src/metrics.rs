@@ -29,7 +29,7 @@ use prometheus_client::{
 
 use crate::replica::metrics::{ReplicaMetrics, declare_halted};
 
-type Level = Gauge<u64, AtomicU64>;
+type IntGauge = Gauge<u64, AtomicU64>;
 type ConditionLabels = [(&'static str, String); CONDITION_LABELS.len()];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -67,11 +67,11 @@ struct ZoneLabels {
 /// Result of sending an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Delivery {
-    /// The receiver took the alert.
+    /// The receiver accepted the alert.
     Sent,
-    /// One attempt failed; there are further ones.
+    /// One attempt failed, and the alert will be retried.
     Failed,
-    /// The alert was given up.
+    /// The alert was discarded without being delivered.
     Dropped,
 }
 
@@ -106,7 +106,7 @@ struct KindLabel {
 }
 
 /// Every state, so that a gauge returns to 0 when no node is in it.
-const STATES: [NodeState; 9] = [
+const NODE_STATES: [NodeState; 9] = [
     NodeState::Starting,
     NodeState::Syncing,
     NodeState::Healthy,
@@ -122,80 +122,81 @@ fn state_name(state: NodeState) -> String {
     format!("{state:?}").to_lowercase()
 }
 
-/// The metrics. Label values come from enums, status codes and approved nodes: their number is bounded.
+/// The registry's time series. Their cardinality is bounded, because label values come only from
+/// enums, status codes and approved nodes.
 #[derive(Debug)]
 struct Series {
     events: Family<EventLabels, Counter>,
-    nodes: Family<StateLabel, Level>,
+    nodes_by_state: Family<StateLabel, IntGauge>,
     responses: Family<StatusLabel, Counter>,
     refusals: Refusals,
     heartbeats: Counter,
     restarts: Counter,
     runtime_errors: Family<CodeLabel, Counter>,
-    runtime_answers: Level,
+    runtime_responded: IntGauge,
     alerts: Family<ResultLabel, Counter>,
-    replacements: Histogram,
-    recoveries: Histogram,
-    warnings: Family<CodeLabel, Level>,
-    conditions: Family<ConditionLabels, Level>,
-    healing_blocked: Family<CodeLabel, Level>,
-    halted: Level,
-    zones: Family<ZoneLabels, Level>,
-    disk_full_in: Family<NodeLabel, Level>,
-    validators: Level,
-    voting: Level,
-    quorum: Level,
-    target: Level,
-    observers: Level,
-    target_observers: Level,
-    spares: Level,
-    target_spares: Level,
-    reads: Level,
-    epoch: Level,
-    height: Level,
-    heartbeat_age: Gauge<f64, AtomicU64>,
-    upgrade: Family<PhaseLabel, Level>,
-    upgraded: Level,
-    maintenance: Family<KindLabel, Level>,
-    backup_age: Family<ContentsLabel, Level>,
+    replacement_seconds: Histogram,
+    recovery_seconds: Histogram,
+    warnings: Family<CodeLabel, IntGauge>,
+    conditions: Family<ConditionLabels, IntGauge>,
+    healing_blocked: Family<CodeLabel, IntGauge>,
+    halted: IntGauge,
+    validators_by_zone: Family<ZoneLabels, IntGauge>,
+    disk_full_in_seconds: Family<NodeLabel, IntGauge>,
+    validators: IntGauge,
+    voting_validators: IntGauge,
+    quorum_validators: IntGauge,
+    target_validators: IntGauge,
+    observers: IntGauge,
+    target_observers: IntGauge,
+    ready_spares: IntGauge,
+    target_spares: IntGauge,
+    reads_per_second: IntGauge,
+    epoch: IntGauge,
+    height: IntGauge,
+    oldest_heartbeat_age_seconds: Gauge<f64, AtomicU64>,
+    upgrade_phase: Family<PhaseLabel, IntGauge>,
+    upgraded_nodes: IntGauge,
+    maintenance_nodes: Family<KindLabel, IntGauge>,
+    backup_age_seconds: Family<ContentsLabel, IntGauge>,
 }
 
 impl Default for Series {
     fn default() -> Self {
         Self {
             events: Family::default(),
-            nodes: Family::default(),
+            nodes_by_state: Family::default(),
             responses: Family::default(),
             refusals: Refusals::default(),
             heartbeats: Counter::default(),
             restarts: Counter::default(),
             runtime_errors: Family::default(),
-            runtime_answers: Level::default(),
+            runtime_responded: IntGauge::default(),
             alerts: Family::default(),
-            replacements: Histogram::new(HEALING_BUCKETS),
-            recoveries: Histogram::new(HEALING_BUCKETS),
+            replacement_seconds: Histogram::new(HEALING_BUCKETS),
+            recovery_seconds: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
             conditions: Family::default(),
             healing_blocked: Family::default(),
-            halted: Level::default(),
-            zones: Family::default(),
-            disk_full_in: Family::default(),
-            validators: Level::default(),
-            voting: Level::default(),
-            quorum: Level::default(),
-            target: Level::default(),
-            observers: Level::default(),
-            target_observers: Level::default(),
-            spares: Level::default(),
-            target_spares: Level::default(),
-            reads: Level::default(),
-            epoch: Level::default(),
-            height: Level::default(),
-            heartbeat_age: Gauge::default(),
-            upgrade: Family::default(),
-            upgraded: Level::default(),
-            maintenance: Family::default(),
-            backup_age: Family::default(),
+            halted: IntGauge::default(),
+            validators_by_zone: Family::default(),
+            disk_full_in_seconds: Family::default(),
+            validators: IntGauge::default(),
+            voting_validators: IntGauge::default(),
+            quorum_validators: IntGauge::default(),
+            target_validators: IntGauge::default(),
+            observers: IntGauge::default(),
+            target_observers: IntGauge::default(),
+            ready_spares: IntGauge::default(),
+            target_spares: IntGauge::default(),
+            reads_per_second: IntGauge::default(),
+            epoch: IntGauge::default(),
+            height: IntGauge::default(),
+            oldest_heartbeat_age_seconds: Gauge::default(),
+            upgrade_phase: Family::default(),
+            upgraded_nodes: IntGauge::default(),
+            maintenance_nodes: Family::default(),
+            backup_age_seconds: Family::default(),
         }
     }
 }
@@ -213,7 +214,7 @@ impl Series {
             "axolotl_registry_nodes",
             &["state"],
             "Nodes by state",
-            self.nodes.clone(),
+            self.nodes_by_state.clone(),
         );
         catalog.counter(
             "axolotl_registry_responses_total",
@@ -243,7 +244,7 @@ impl Series {
             "axolotl_registry_runtime_answers",
             &[],
             "1 if the runtime responded to the last node listing",
-            self.runtime_answers.clone(),
+            self.runtime_responded.clone(),
         );
         catalog.counter(
             "axolotl_registry_alerts_total",
@@ -255,13 +256,13 @@ impl Series {
             "axolotl_registry_replacement_seconds",
             &[],
             "Time from the failure of a validator until an epoch without it is in force",
-            self.replacements.clone(),
+            self.replacement_seconds.clone(),
         );
         catalog.histogram(
             "axolotl_registry_recovery_seconds",
             &[],
             "Time from the first ballot of a recovery until its epoch is in force",
-            self.recoveries.clone(),
+            self.recovery_seconds.clone(),
         );
         catalog.gauge(
             CONDITIONS_METRIC,
@@ -286,21 +287,22 @@ impl Series {
             "axolotl_registry_zone_validators",
             &["zone", "loss"],
             "Validators by zone, with the effect of losing the zone: replacement (the chain keeps running), recovery or stop",
-            self.zones.clone(),
+            self.validators_by_zone.clone(),
         );
         catalog.gauge(
             "axolotl_registry_disk_full_in_seconds",
             &["node"],
             "Time until a node's disk is full or its data reaches NODE_DISK, at the recent rate of growth; absent without growth",
-            self.disk_full_in.clone(),
+            self.disk_full_in_seconds.clone(),
         );
         catalog.gauge(
             "axolotl_registry_maintenance_nodes",
             &["kind"],
             "Nodes that are away for maintenance: validator, spare, observer, and failed of any role; absent without a reservation",
-            self.maintenance.clone(),
+            self.maintenance_nodes.clone(),
         );
-        let levels = [
+
+        let unlabelled_gauges = [
             (
                 "axolotl_registry_validators",
                 "Validators in the current epoch",
@@ -309,22 +311,22 @@ impl Series {
             (
                 "axolotl_registry_voting_validators",
                 "Validators with timely heartbeats whose votes arrive",
-                &self.voting,
+                &self.voting_validators,
             ),
             (
                 "axolotl_registry_quorum_validators",
                 "Votes required to finalise a block",
-                &self.quorum,
+                &self.quorum_validators,
             ),
             (
                 "axolotl_registry_target_validators",
                 "Desired number of validators",
-                &self.target,
+                &self.target_validators,
             ),
             (
                 "axolotl_registry_ready_spares",
                 "Synced nodes that could replace a validator now",
-                &self.spares,
+                &self.ready_spares,
             ),
             (
                 "axolotl_registry_target_spares",
@@ -344,7 +346,7 @@ impl Series {
             (
                 "axolotl_registry_reads_per_second",
                 "Reads per second served by all nodes, from their last heartbeats",
-                &self.reads,
+                &self.reads_per_second,
             ),
             ("axolotl_registry_epoch", "Newest epoch", &self.epoch),
             (
@@ -353,80 +355,94 @@ impl Series {
                 &self.height,
             ),
         ];
-        for (name, help, gauge) in levels {
+        for (name, help, gauge) in unlabelled_gauges {
             catalog.gauge(name, &[], help, gauge.clone());
         }
+
         catalog.gauge(
             "axolotl_registry_oldest_heartbeat_age_seconds",
             &[],
             "Longest time since a heartbeat, among nodes that are neither failed nor stopped",
-            self.heartbeat_age.clone(),
+            self.oldest_heartbeat_age_seconds.clone(),
         );
         catalog.gauge(
             "axolotl_registry_upgrade",
             &["phase"],
             "1 for the phase of the last upgrade",
-            self.upgrade.clone(),
+            self.upgrade_phase.clone(),
         );
         catalog.gauge(
             "axolotl_registry_upgraded_nodes",
             &[],
             "Nodes that run the release of the last upgrade",
-            self.upgraded.clone(),
+            self.upgraded_nodes.clone(),
         );
         catalog.gauge(
             "axolotl_registry_backup_age_seconds",
             &["contents"],
             "Time since the start of the newest verified backup of each kind, full or state_only; absent before the first",
-            self.backup_age.clone(),
+            self.backup_age_seconds.clone(),
         );
     }
 
     fn set_backup_ages(&self, backups: &[StoredBackup], now: SystemTime) {
         for backup in backups {
-            let contents = match backup.summary.state_only {
-                true => "state_only",
-                false => "full",
+            let contents = if backup.summary.state_only {
+                "state_only"
+            } else {
+                "full"
             };
             let started = SystemTime::UNIX_EPOCH + Duration::from_millis(backup.started_ms);
             let age = now.duration_since(started).unwrap_or_default().as_secs();
-            self.backup_age
+            self.backup_age_seconds
                 .get_or_create(&ContentsLabel { contents })
                 .set(age);
         }
     }
 
     fn set_maintenance(&self, status: &StatusResponse) {
-        self.maintenance.clear();
-        if status
+        self.maintenance_nodes.clear();
+        let has_nodes_in_maintenance = status
             .maintenance
             .as_ref()
-            .is_none_or(|one| one.nodes.is_empty())
-        {
+            .is_some_and(|maintenance| !maintenance.nodes.is_empty());
+        if !has_nodes_in_maintenance {
             return;
         }
-        let with = |roles: &[Role]| {
+
+        let count_absent = |roles: &[Role]| {
             planned_absences(status)
                 .filter(|node| roles.contains(&node.role))
                 .count()
         };
         let failed = planned_absences(status).filter(|node| node.state == NodeState::Failed);
         for (kind, count) in [
-            ("validator", with(&[Role::Validator])),
-            ("spare", with(&[Role::Learner, Role::Standby])),
-            ("observer", with(&[Role::Observer])),
+            ("validator", count_absent(&[Role::Validator])),
+            ("spare", count_absent(&[Role::Learner, Role::Standby])),
+            ("observer", count_absent(&[Role::Observer])),
             ("failed", failed.count()),
         ] {
-            self.maintenance
+            self.maintenance_nodes
                 .get_or_create(&KindLabel { kind })
                 .set(count as u64);
         }
     }
 
-    fn set(&self, status: &StatusResponse, now: SystemTime) {
+    /// Sets every gauge that is derived from the status.
+    fn set_from_status(&self, status: &StatusResponse, now: SystemTime) {
         self.set_maintenance(status);
+        self.set_health(status);
+        self.set_zones(status);
+        self.set_disk_forecasts(status);
+        self.set_counts(status);
+        self.set_oldest_heartbeat_age(status, now);
+        self.set_upgrade(status);
+    }
+
+    fn set_health(&self, status: &StatusResponse) {
         self.halted
             .set(status.healing_readiness.chain_halt.is_some().into());
+
         for (family, notices) in [
             (&self.warnings, &status.warnings),
             (
@@ -440,77 +456,107 @@ impl Series {
                 family.get_or_create(&CodeLabel { code }).set(1);
             }
         }
+
         self.conditions.clear();
         for condition in status.health_conditions.iter().flatten() {
             let labels = condition.metric_labels();
             self.conditions.get_or_create(&labels).inc();
         }
-        self.zones.clear();
-        for found in status.zones.iter().flat_map(|zones| &zones.zones) {
+    }
+
+    fn set_zones(&self, status: &StatusResponse) {
+        self.validators_by_zone.clear();
+        for entry in status.zones.iter().flat_map(|zones| &zones.zones) {
             let labels = ZoneLabels {
-                zone: found.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
-                loss: found.effect_of_loss.code(),
+                zone: entry.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
+                loss: entry.effect_of_loss.code(),
             };
-            let validators = found.validators.len() as u64;
-            self.zones.get_or_create(&labels).set(validators);
+            let validator_count = entry.validators.len() as u64;
+            self.validators_by_zone
+                .get_or_create(&labels)
+                .set(validator_count);
         }
-        self.disk_full_in.clear();
-        for node in status
+    }
+
+    fn set_disk_forecasts(&self, status: &StatusResponse) {
+        self.disk_full_in_seconds.clear();
+
+        // Only approved nodes get a series, which bounds the number of label values.
+        let approved_nodes = status
             .nodes
             .values()
-            .filter(|node| node.is_approved_for_seat)
-        {
+            .filter(|node| node.is_approved_for_seat);
+        for node in approved_nodes {
             if let Some(seconds) = node.disk_full_in_s {
                 let node = node.id.to_string();
-                self.disk_full_in
+                self.disk_full_in_seconds
                     .get_or_create(&NodeLabel { node })
                     .set(seconds);
             }
         }
+    }
+
+    fn set_counts(&self, status: &StatusResponse) {
         let margin = QuorumMargin::of(status);
         self.validators
-            .set(margin.map_or(0, |m| m.validators as u64));
-        self.voting.set(margin.map_or(0, |m| m.voting as u64));
-        self.quorum.set(status.quorum as u64);
-        self.target.set(status.target_nodes as u64);
-        self.spares.set(status.spares.ready_count as u64);
+            .set(margin.map_or(0, |margin| margin.validators as u64));
+        self.voting_validators
+            .set(margin.map_or(0, |margin| margin.voting as u64));
+        self.quorum_validators.set(status.quorum as u64);
+        self.target_validators.set(status.target_nodes as u64);
+
+        self.ready_spares.set(status.spares.ready_count as u64);
         self.target_spares.set(status.spares.desired_count as u64);
+
         self.observers.set(status.observers.healthy_count as u64);
         self.target_observers
             .set(status.observers.desired_count as u64);
-        self.reads.set(status.observers.reads_per_second);
+        self.reads_per_second.set(status.observers.reads_per_second);
+
         self.epoch.set(status.epoch.0);
         self.height.set(status.height.0);
-        let age = |node: &NodeStatus| {
-            let heard = humantime::parse_rfc3339(&node.last_seen).ok()?;
-            now.duration_since(heard).ok()
+    }
+
+    fn set_oldest_heartbeat_age(&self, status: &StatusResponse, now: SystemTime) {
+        let heartbeat_age = |node: &NodeStatus| {
+            let last_seen = humantime::parse_rfc3339(&node.last_seen).ok()?;
+            now.duration_since(last_seen).ok()
         };
-        let awaited = status
+        let oldest = status
             .nodes
             .values()
-            .filter(|node| !matches!(node.state, NodeState::Failed | NodeState::Stopped));
-        let oldest = awaited.filter_map(age).max().unwrap_or_default();
-        self.heartbeat_age.set(oldest.as_secs_f64());
+            .filter(|node| !matches!(node.state, NodeState::Failed | NodeState::Stopped))
+            .filter_map(heartbeat_age)
+            .max()
+            .unwrap_or_default();
+        self.oldest_heartbeat_age_seconds.set(oldest.as_secs_f64());
+    }
+
+    fn set_upgrade(&self, status: &StatusResponse) {
         let upgrade = status.upgrade.as_ref();
-        self.upgraded
-            .set(upgrade.map_or(0, |u| u.upgraded_count as u64));
+        self.upgraded_nodes
+            .set(upgrade.map_or(0, |upgrade| upgrade.upgraded_count as u64));
+
         for phase in UpgradePhase::ALL {
-            let is_now = upgrade.is_some_and(|upgrade| upgrade.phase == phase);
+            let is_current = upgrade.is_some_and(|upgrade| upgrade.phase == phase);
             let label = PhaseLabel {
                 phase: phase.code(),
             };
-            self.upgrade.get_or_create(&label).set(is_now.into());
+            self.upgrade_phase
+                .get_or_create(&label)
+                .set(is_current.into());
         }
     }
 }
 
-/// Metrics of the registry, which counts while it works.
+/// The registry's metrics. Counters are updated as things happen, and most gauges on each scrape.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
     series: Series,
-    /// Registered with its first value: a lag of 0 would claim a backup that is not there.
-    backup_lag: OnceLock<Level>,
+    /// Registered only with its first value. Before that, a lag of 0 would suggest a continuous
+    /// backup that does not exist.
+    backup_lag: OnceLock<IntGauge>,
 }
 
 impl Default for Metrics {
@@ -522,7 +568,8 @@ impl Default for Metrics {
 impl Metrics {
     /// Returns metrics that are all zero.
     pub fn new() -> Self {
-        let (mut registry, series) = (Registry::default(), Series::default());
+        let mut registry = Registry::default();
+        let series = Series::default();
         series.declare(&mut Catalog::new(&mut registry));
         Self {
             registry: Mutex::new(registry),
@@ -531,7 +578,7 @@ impl Metrics {
         }
     }
 
-    /// Adds the end of the certificate of the listener for other machines.
+    /// Adds the expiry time of the TLS certificate that the registry presents to other machines.
     pub fn add_expiry(&self, expiry: &Expiry) {
         let mut registry = self.registry.lock();
         expiry.declare(&mut Catalog::new(&mut registry));
@@ -553,23 +600,28 @@ impl Metrics {
     }
 
     /// Records the time from the failure of a validator to its replacement.
-    pub fn replacement(&self, took: Duration) {
-        self.series.replacements.observe(took.as_secs_f64());
+    pub fn replacement(&self, duration: Duration) {
+        self.series
+            .replacement_seconds
+            .observe(duration.as_secs_f64());
     }
 
     /// Records the duration of a recovery.
-    pub fn recovery(&self, took: Duration) {
-        self.series.recoveries.observe(took.as_secs_f64());
+    pub fn recovery(&self, duration: Duration) {
+        self.series.recovery_seconds.observe(duration.as_secs_f64());
     }
 
     /// Sets the number of nodes in each state.
     pub fn nodes(&self, counts: &BTreeMap<NodeState, usize>) {
-        for state in STATES {
+        for state in NODE_STATES {
             let count = counts.get(&state).copied().unwrap_or_default();
             let label = StateLabel {
                 state: state_name(state),
             };
-            self.series.nodes.get_or_create(&label).set(count as u64);
+            self.series
+                .nodes_by_state
+                .get_or_create(&label)
+                .set(count as u64);
         }
     }
 
@@ -579,7 +631,7 @@ impl Metrics {
         self.series.responses.get_or_create(&label).inc();
     }
 
-    /// Returns where refused credentials are noted.
+    /// Returns the recorder of refused credentials.
     pub fn refusals(&self) -> &Refusals {
         &self.series.refusals
     }
@@ -597,27 +649,33 @@ impl Metrics {
     /// Counts a call of the runtime that failed.
     pub fn runtime_error(&self, code: &str) {
         let code = code.to_owned();
-        let errors = &self.series.runtime_errors;
-        errors.get_or_create(&CodeLabel { code }).inc();
+        self.series
+            .runtime_errors
+            .get_or_create(&CodeLabel { code })
+            .inc();
     }
 
-    /// Records whether the runtime lists its nodes.
+    /// Records whether the runtime responded to the last request to list its nodes.
     pub fn runtime_answers(&self, answers: bool) {
-        self.series.runtime_answers.set(answers.into());
+        self.series.runtime_responded.set(answers.into());
     }
 
     /// Counts an attempt to send an alert.
     pub fn alert(&self, delivery: Delivery) {
         let result = delivery.code();
-        let alerts = &self.series.alerts;
-        alerts.get_or_create(&ResultLabel { result }).inc();
+        self.series
+            .alerts
+            .get_or_create(&ResultLabel { result })
+            .inc();
     }
 
-    /// Returns the metrics in Prometheus' text format; `status` and `backups` provide what is not counted.
+    /// Updates the gauges from `status` and `backups`, and returns all metrics in Prometheus' text
+    /// format.
     pub fn text(&self, status: &StatusResponse, backups: &[StoredBackup]) -> String {
         let mut registry = self.registry.lock();
+
         let now = SystemTime::now();
-        self.series.set(status, now);
+        self.series.set_from_status(status, now);
         self.series.set_backup_ages(backups, now);
         if let Some(archive) = &status.backup_archive {
             let declare = || declare_backup_lag(&mut Catalog::new(&mut registry));
@@ -625,14 +683,15 @@ impl Metrics {
                 .get_or_init(declare)
                 .set(archive.lag_seconds);
         }
+
         let mut out = String::new();
         text::encode(&mut out, &registry).expect("writing to a String does not fail");
         out
     }
 }
 
-fn declare_backup_lag(catalog: &mut Catalog<'_>) -> Level {
-    let lag = Level::default();
+fn declare_backup_lag(catalog: &mut Catalog<'_>) -> IntGauge {
+    let lag = IntGauge::default();
     catalog.gauge(
         "axolotl_registry_backup_lag_seconds",
         &[],

@@ -1,5 +1,5 @@
-//! The head of the OpenAPI document, and the parts that all calls share; the calls are collected from the
-//! handlers.
+//! The head of the OpenAPI document, and the parts that all operations share. The operations
+//! themselves are collected from the handlers.
 
 use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
@@ -28,67 +28,73 @@ use utoipa::{
 struct Head;
 
 /// Media type of every error.
-const PROBLEM: &str = "application/problem+json";
+const PROBLEM_MEDIA_TYPE: &str = "application/problem+json";
 
-/// The calls that may answer with an error.
+/// A class of operations. Each class is a subset of the one before it, which `Ord` reflects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Of {
-    /// All calls.
-    Every,
-    /// Calls that may have a body.
-    Sending,
-    /// Calls that must have a body.
-    Document,
+enum OperationClass {
+    /// All operations.
+    Any,
+    /// Operations that may have a request body.
+    MayHaveBody,
+    /// Operations that must have a request body.
+    RequiresBody,
 }
 
-/// Errors that many calls share: status, name, meaning, and the calls concerned.
-const COMMON: [(&str, &str, &str, Of); 8] = [
+/// Errors that many operations share: the status, the response's name, its description, and the
+/// operations that can return it.
+const COMMON_ERRORS: [(&str, &str, &str, OperationClass); 8] = [
     (
         "408",
         "TooSlow",
         "timed out receiving or handling the request",
-        Of::Every,
+        OperationClass::Any,
     ),
     (
         "500",
         "Failed",
         "internal error; see the registry's log",
-        Of::Every,
+        OperationClass::Any,
     ),
     (
         "503",
         "Busy",
         "too many concurrent requests, or the registry is shutting down; try again",
-        Of::Every,
+        OperationClass::Any,
     ),
-    ("400", "Unreadable", "malformed body or header", Of::Sending),
+    (
+        "400",
+        "Unreadable",
+        "malformed body or header",
+        OperationClass::MayHaveBody,
+    ),
     (
         "403",
         "Foreign",
         "cross-origin request, or a credential that is limited to other calls",
-        Of::Every,
+        OperationClass::Any,
     ),
     (
         "413",
         "TooLarge",
         "the body is larger than 1 MiB",
-        Of::Sending,
+        OperationClass::MayHaveBody,
     ),
     (
         "415",
         "NotJson",
         "the body is not application/json",
-        Of::Sending,
+        OperationClass::MayHaveBody,
     ),
     (
         "422",
         "Unfitting",
         "a field is missing or invalid",
-        Of::Document,
+        OperationClass::RequiresBody,
     ),
 ];
 
-/// What the parser of a type requires, and its derived schema does not say.
+/// A rule that the parser of a type enforces, but that its derived schema does not state.
 #[derive(Clone, Copy, Debug)]
 enum Constraint {
     Maximum(u64),
@@ -124,16 +130,16 @@ impl Constraint {
         match schema {
             RefOr::T(Schema::OneOf(one)) => one.items.iter_mut().for_each(|item| self.apply(item)),
             RefOr::T(Schema::Object(object)) => match self {
-                Self::Maximum(most) => object.maximum = Some(Number::UInt(most as usize)),
+                Self::Maximum(maximum) => object.maximum = Some(Number::UInt(maximum as usize)),
                 Self::Pattern(pattern) => object.pattern = Some(pattern.to_owned()),
-                Self::FieldMaximum(name, most) => {
+                Self::FieldMaximum(name, maximum) => {
                     if let Some(field) = object.properties.get_mut(name) {
-                        Self::Maximum(most).apply(field);
+                        Self::Maximum(maximum).apply(field);
                     }
                 }
                 Self::SingleKey => {
-                    let none = AdditionalProperties::FreeForm(false);
-                    object.additional_properties = Some(Box::new(none));
+                    let forbidden = AdditionalProperties::FreeForm(false);
+                    object.additional_properties = Some(Box::new(forbidden));
                 }
             },
             _ => {}
@@ -141,21 +147,22 @@ impl Constraint {
     }
 }
 
-/// Returns title, licence and security schemes.
+/// Returns the head of the document: title, licence, security schemes and shared error responses.
 pub fn head() -> utoipa::openapi::OpenApi {
     let mut head = Head::openapi();
     head.info.license = Some(LicenseBuilder::new().name("Apache-2.0").build());
     head.info.contact = None;
+
     if let Some(components) = &mut head.components {
         components.add_security_scheme(
             "admin",
             SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)),
         );
-        for (_, name, meaning, _) in COMMON {
+        for (_, name, description, _) in COMMON_ERRORS {
             let problem = Content::new(Some(Ref::from_schema_name("Problem")));
             let response = ResponseBuilder::new()
-                .description(meaning)
-                .content(PROBLEM, problem);
+                .description(description)
+                .content(PROBLEM_MEDIA_TYPE, problem);
             components
                 .responses
                 .insert(name.to_owned(), response.into());
@@ -164,34 +171,42 @@ pub fn head() -> utoipa::openapi::OpenApi {
     head
 }
 
-/// Adds the parts that handlers need not repeat to each call: the media type of errors, and the errors that
-/// many calls share.
+/// Adds what handlers need not repeat: the media type of errors, and the errors that many
+/// operations share. Also adds the bounds and constraints that the derived schemas lack.
 pub fn complete(mut document: utoipa::openapi::OpenApi) -> utoipa::openapi::OpenApi {
     for item in document.paths.paths.values_mut() {
-        let reading = item.get.iter_mut().map(|call| (call, Of::Every));
-        let sending = [&mut item.post, &mut item.put, &mut item.delete]
+        let reads = item
+            .get
+            .iter_mut()
+            .map(|operation| (operation, OperationClass::Any));
+        let writes = [&mut item.post, &mut item.put, &mut item.delete]
             .into_iter()
-            .flatten();
-        let sending = sending.map(|call| match call.request_body {
-            Some(_) => (call, Of::Document),
-            None => (call, Of::Sending),
-        });
-        for (call, kind) in reading.chain(sending) {
-            complete_call(call, kind);
+            .flatten()
+            .map(|operation| match operation.request_body {
+                Some(_) => (operation, OperationClass::RequiresBody),
+                None => (operation, OperationClass::MayHaveBody),
+            });
+        for (operation, class) in reads.chain(writes) {
+            complete_operation(operation, class);
         }
     }
-    let schemas = document.components.iter_mut();
-    for (name, schema) in schemas.flat_map(|components| components.schemas.iter_mut()) {
-        bound(schema);
-        if let Some((_, constraint)) = CONSTRAINTS.iter().find(|(of, _)| of == name) {
+
+    let schemas = document
+        .components
+        .iter_mut()
+        .flat_map(|components| components.schemas.iter_mut());
+    for (name, schema) in schemas {
+        add_bounds(schema);
+        if let Some((_, constraint)) = CONSTRAINTS.iter().find(|(type_name, _)| type_name == name) {
             constraint.apply(schema);
         }
     }
     document
 }
 
-/// Writes the true bounds of tuples, and of unsigned numbers, which have no format.
-fn bound(schema: &mut RefOr<Schema>) {
+/// Adds the minimum length of tuples and the maximum of unsigned integers, recursively. Unsigned
+/// integers also lose their format, because OpenAPI's integer formats are signed.
+fn add_bounds(schema: &mut RefOr<Schema>) {
     let RefOr::T(schema) = schema else { return };
     match schema {
         Schema::Object(object) => {
@@ -201,48 +216,55 @@ fn bound(schema: &mut RefOr<Schema>) {
                 SchemaType::Array(kinds) => kinds.contains(&integer),
                 SchemaType::AnyValue => false,
             };
-            if is_integer && object.minimum.is_some() && object.maximum.is_none() {
-                let short = Some(SchemaFormat::KnownFormat(KnownFormat::Int32));
-                let most = if object.format == short {
+            let is_unbounded_unsigned =
+                is_integer && object.minimum.is_some() && object.maximum.is_none();
+            if is_unbounded_unsigned {
+                let int32 = Some(SchemaFormat::KnownFormat(KnownFormat::Int32));
+                let maximum = if object.format == int32 {
                     u32::MAX as usize
                 } else {
                     usize::MAX
                 };
-                object.maximum = Some(Number::UInt(most));
+                object.maximum = Some(Number::UInt(maximum));
                 object.format = None;
             }
-            object.properties.values_mut().for_each(bound);
+            object.properties.values_mut().for_each(add_bounds);
         }
         Schema::Array(array) => {
             if !array.prefix_items.is_empty() {
                 array.min_items = Some(array.prefix_items.len());
             }
             if let ArrayItems::RefOrSchema(items) = &mut array.items {
-                bound(items);
+                add_bounds(items);
             }
         }
-        Schema::OneOf(one) => one.items.iter_mut().for_each(bound),
-        Schema::AllOf(all) => all.items.iter_mut().for_each(bound),
-        Schema::AnyOf(any) => any.items.iter_mut().for_each(bound),
+        Schema::OneOf(one) => one.items.iter_mut().for_each(add_bounds),
+        Schema::AllOf(all) => all.items.iter_mut().for_each(add_bounds),
+        Schema::AnyOf(any) => any.items.iter_mut().for_each(add_bounds),
         _ => {}
     }
 }
 
-fn complete_call(call: &mut Operation, kind: Of) {
-    let responses = &mut call.responses.responses;
+/// Gives an operation's errors their media type, and adds the shared errors that it lacks.
+fn complete_operation(operation: &mut Operation, class: OperationClass) {
+    let responses = &mut operation.responses.responses;
     for (status, response) in responses.iter_mut() {
         if let RefOr::T(response) = response
             && status.as_str() >= "400"
             && let Some(content) = response.content.swap_remove("application/json")
         {
-            response.content.insert(PROBLEM.to_owned(), content);
+            response
+                .content
+                .insert(PROBLEM_MEDIA_TYPE.to_owned(), content);
         }
     }
-    for (status, name, _, of) in COMMON {
-        if of <= kind {
+
+    for (status, name, _, affected_class) in COMMON_ERRORS {
+        if affected_class <= class {
             let common = Ref::new(format!("#/components/responses/{name}"));
-            let entry = responses.entry(status.to_owned());
-            entry.or_insert(RefOr::Ref(common));
+            responses
+                .entry(status.to_owned())
+                .or_insert(RefOr::Ref(common));
         }
     }
 }

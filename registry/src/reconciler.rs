@@ -1,10 +1,11 @@
-//! Reconciles the observed state with the desired state: observe, plan, act. It does so again on every change
-//! that the runtime reports, on every request and heartbeat that changes something, when a grace period or
-//! back-off is over, and on a tick.
+//! Reconciles the observed state with the desired state, in passes that observe, plan and act.
 //!
-//! The reconciler has no durable state of its own: killed at any instruction and started again, it observes
-//! and continues. A runtime that does not answer is asked again at the next tick; nothing is started
-//! meanwhile.
+//! A pass runs on every change that the runtime reports, on every request or heartbeat that changes
+//! something, at the end of a grace period or back-off, and on a periodic tick.
+//!
+//! The reconciler has no durable state of its own. After a crash at any instruction, it observes
+//! again and continues. If the runtime does not answer, the reconciler retries at the next tick,
+//! and starts nothing in the meantime.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -24,14 +25,15 @@ use crate::{
     service::{Registry, ServiceError},
 };
 
-/// Most changes handled before the next plan.
+/// The limit on queued runtime changes that are handled before the next plan.
 const CHANGES_PER_PASS: usize = 64;
 
-/// How often the runtime is asked for nodes with outdated settings: the warning should clear soon after a restart, but each
-/// check inspects every node.
+/// How often the runtime is asked for nodes with outdated settings. The warning about such a node
+/// should clear soon after its restart, but each check inspects every node.
 const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the readers of kept data are checked.
+/// How often readers are started and removed. A reader is a process that searches the retained data
+/// of a node for missing blocks.
 const READERS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reconciler's task.
@@ -40,22 +42,23 @@ pub struct Reconciler {
     runtime: Arc<dyn Runtime>,
     changes: mpsc::Receiver<RuntimeChange>,
     tick: Duration,
-    /// When the runtime last listed its instances; `None` when it must list them now.
-    looked: Option<Now>,
+    /// When the runtime last listed its instances. `None` forces a listing in the next pass.
+    last_listed_at: Option<Now>,
     /// When the runtime is next asked for nodes with outdated settings.
-    stale_check_due: Now,
-    /// The last actions: repeating the same ones may wait.
-    last: Vec<PlanAction>,
-    stops: Retries,
-    /// Stops of processes that are hung, or did not exit at the first attempt. No other action waits for them.
-    lingering: BTreeMap<NodeId, (Instance, Stopping)>,
-    removals: Retries,
+    next_stale_check_at: Now,
+    /// The actions of the previous plan. A plan that repeats them is followed by a pause.
+    previous_actions: Vec<PlanAction>,
+    stop_retries: Retries,
+    /// Stops of processes that are hung, or did not exit at the first attempt. They run in the
+    /// background, so that they do not delay other actions.
+    background_stops: BTreeMap<NodeId, (Instance, StopTask)>,
+    removal_retries: Retries,
 }
 
-type Stopping = AbortOnDropHandle<Result<(), RuntimeError>>;
+type StopTask = AbortOnDropHandle<Result<(), RuntimeError>>;
 
-/// Pause before the same actions are tried again.
-const AGAIN: Duration = Duration::from_millis(500);
+/// The pause before the same actions are tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Reconciler {
     /// Returns a reconciler that runs at least every `tick`.
@@ -68,28 +71,30 @@ impl Reconciler {
         changes: mpsc::Receiver<RuntimeChange>,
         tick: Duration,
     ) -> Result<Self, ServiceError> {
-        // Requests arrive before the first listing, and must not be answered as with RUNTIME=none.
+        // Report the capabilities at once. Requests can arrive before the first listing, and would
+        // otherwise be answered as if `RUNTIME=none` were set.
         let capabilities = runtime.capabilities();
         registry
             .input(move |core, at| core.runtime().set_capabilities(at, capabilities))
             .await?;
+
         Ok(Self {
             registry,
             runtime,
             changes,
             tick,
-            looked: None,
-            stale_check_due: Now::ZERO,
-            last: Vec::new(),
-            stops: Retries::default(),
-            lingering: BTreeMap::new(),
-            removals: Retries::default(),
+            last_listed_at: None,
+            next_stale_check_at: Now::ZERO,
+            previous_actions: Vec::new(),
+            stop_retries: Retries::default(),
+            background_stops: BTreeMap::new(),
+            removal_retries: Retries::default(),
         })
     }
 
     /// Runs until the registry ends. The nodes that it started continue to run.
     pub async fn run(self) {
-        // Side by side, so that a slow call about a volume never delays healing.
+        // The loops run concurrently, so that a slow call about a volume never delays healing.
         let volumes = expand_volumes(self.registry.clone(), Arc::clone(&self.runtime), self.tick);
         let readers = run_readers(self.registry.clone(), Arc::clone(&self.runtime));
         tokio::select! {
@@ -102,47 +107,49 @@ impl Reconciler {
     async fn reconcile(mut self) {
         let ending = self.registry.ending().clone();
         loop {
-            let next = match self.pass().await {
-                Ok(next) => next,
+            let next_pass_at = match self.run_pass().await {
+                Ok(next_pass_at) => next_pass_at,
                 Err(error) => {
                     tracing::debug!(%error, "the reconciler ends with the registry");
                     return;
                 }
             };
-            let pause = next
+
+            let pause = next_pass_at
                 .map_or(self.tick, |at| at.saturating_sub(self.registry.now()))
                 .min(self.tick)
                 .min(STALE_CHECK_INTERVAL);
-            let heard = tokio::select! {
+            let handled = tokio::select! {
                 biased;
                 () = ending.cancelled() => return,
-                change = self.changes.recv() => self.take(change).await,
+                change = self.changes.recv() => self.handle_change(change).await,
                 () = self.registry.woken() => Ok(()),
                 () = sleep(pause) => Ok(()),
             };
-            if heard.is_err() {
+            if handled.is_err() {
                 return;
             }
         }
     }
 
-    async fn take(&mut self, change: Option<RuntimeChange>) -> Result<(), ServiceError> {
+    /// Handles one change from the runtime, and then the changes that are queued behind it.
+    async fn handle_change(&mut self, change: Option<RuntimeChange>) -> Result<(), ServiceError> {
         match change {
-            Some(RuntimeChange::Relist) | None => self.looked = None,
+            Some(RuntimeChange::Relist) | None => self.last_listed_at = None,
             Some(change) => {
                 self.registry
                     .input(move |core, at| core.runtime().instance_changed(at, change))
                     .await?;
             }
         }
-        self.take_waiting().await
+        self.handle_queued_changes().await
     }
 
-    /// Handles all waiting changes, so that the plan considers them.
-    async fn take_waiting(&mut self) -> Result<(), ServiceError> {
+    /// Handles up to [`CHANGES_PER_PASS`] queued changes, so that the next plan considers them.
+    async fn handle_queued_changes(&mut self) -> Result<(), ServiceError> {
         for _ in 0..CHANGES_PER_PASS {
             match self.changes.try_recv() {
-                Ok(RuntimeChange::Relist) => self.looked = None,
+                Ok(RuntimeChange::Relist) => self.last_listed_at = None,
                 Ok(change) => {
                     self.registry
                         .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -154,39 +161,48 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Runs one round; returns when the next one is due.
-    async fn pass(&mut self) -> Result<Option<Now>, ServiceError> {
-        if !self.look().await? {
+    /// Observes, plans and acts once. Returns the time at which the next pass is due, if any.
+    async fn run_pass(&mut self) -> Result<Option<Now>, ServiceError> {
+        if !self.observe_if_due().await? {
             return Ok(None);
         }
+
+        // Actions change the state that the plan is based on, so plan again at once. If the plan
+        // only repeats the previous one, nothing has changed, and a pause avoids a busy loop.
         let plan = self.registry.plan().await?;
-        let again = plan.actions == self.last;
-        let next = match plan.actions.is_empty() {
-            true => plan.replan_at,
-            // Actions change the state behind the plan: plan again, at once unless nothing changed.
-            false if again => Some(self.registry.now() + AGAIN),
-            false => Some(self.registry.now()),
+        let next_pass_at = if plan.actions.is_empty() {
+            plan.replan_at
+        } else if plan.actions == self.previous_actions {
+            Some(self.registry.now() + RETRY_INTERVAL)
+        } else {
+            Some(self.registry.now())
         };
-        self.last.clone_from(&plan.actions);
+
+        self.previous_actions.clone_from(&plan.actions);
         for action in plan.actions {
             self.act(action).await?;
         }
+
         self.check_stale().await;
-        Ok(next)
+        Ok(next_pass_at)
     }
 
+    /// Performs one action of a plan, and reports the outcome to the core.
     async fn act(&mut self, action: PlanAction) -> Result<(), ServiceError> {
         if matches!(action, PlanAction::Spawn { .. }) {
-            self.check().await?;
+            self.check_preflight().await?;
         }
+
         if let PlanAction::Start(node) | PlanAction::Erase(node) = &action
-            && let Some((_, stopping)) = self.lingering.remove(node)
+            && let Some((_, stop_task)) = self.background_stops.remove(node)
         {
-            // The process has exited, and the call must not reach its successor.
-            if let Ok(stopped) = stopping.await {
-                self.stops.lasting(node, &stopped);
+            // The old process has exited. Let the background stop finish first, so that it cannot
+            // hit the node's next process.
+            if let Ok(stopped) = stop_task.await {
+                self.stop_retries.lasting(node, &stopped);
             }
         }
+
         match self.registry.begin(action).await? {
             Some(RuntimeCommand::Spawn(spec)) => match self.runtime.spawn(&spec).await {
                 Ok(instance) => {
@@ -195,7 +211,7 @@ impl Reconciler {
                         .await
                 }
                 Err(error) => {
-                    self.count(&error);
+                    self.count_error(&error);
                     let fault = error.notice();
                     self.registry
                         .input(move |core, at| core.runtime().spawn_failed(at, &spec.node, fault))
@@ -208,25 +224,26 @@ impl Reconciler {
             }
             Some(RuntimeCommand::Remove {
                 node,
-                instance_to_stop: running,
-            }) => self.remove(node, running).await,
+                instance_to_stop,
+            }) => self.remove(node, instance_to_stop).await,
             Some(RuntimeCommand::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
                 Ok(()) => {
                     self.registry
                         .input(move |core, at| core.runtime().key_destroyed(at, &node))
                         .await
                 }
-                Err(error) => self.leave_data(node, &error).await,
+                Err(error) => self.report_disposal_failure(node, &error).await,
             },
             Some(RuntimeCommand::Erase(node)) => match self.runtime.erase(&node).await {
                 Ok(()) => {
-                    // First, or a lack of space that has ended would cost the next data too.
-                    self.check().await?;
+                    // Check the disk before reporting the erasure. If the core still saw a shortage
+                    // of space that this erasure has resolved, it would erase more data.
+                    self.check_preflight().await?;
                     self.registry
                         .input(move |core, at| core.runtime().erased(at, &node))
                         .await
                 }
-                Err(error) => self.leave_data(node, &error).await,
+                Err(error) => self.report_disposal_failure(node, &error).await,
             },
             None => Ok(()),
         }
@@ -245,49 +262,54 @@ impl Reconciler {
             })
             .await
             .unwrap_or(false);
+
         let stopped = match self
-            .lingering
+            .background_stops
             .get_mut(&instance.node)
             .filter(|(earlier, _)| earlier == instance)
         {
-            Some((_, stopping)) if !stopping.is_finished() => return false,
-            Some((_, stopping)) => stopping.await.expect("a stop does not panic"),
-            None if is_hung || self.stops.has_failed(&instance.node) => {
+            Some((_, stop_task)) if !stop_task.is_finished() => return false,
+            Some((_, stop_task)) => stop_task.await.expect("a stop does not panic"),
+            None if is_hung || self.stop_retries.has_failed(&instance.node) => {
                 self.stop_in_background(instance);
                 return false;
             }
             None => self.runtime.stop(instance).await,
         };
-        self.lingering.remove(&instance.node);
+        self.background_stops.remove(&instance.node);
+
         if let Err(error) = &stopped {
-            self.count(error);
+            self.count_error(error);
         }
-        if let Some(error) = self.stops.lasting(&instance.node, &stopped) {
+        if let Some(error) = self.stop_retries.lasting(&instance.node, &stopped) {
             tracing::warn!(node = %instance.node, %error, "cannot stop {}; will retry", instance.node);
         }
         stopped.is_ok()
     }
 
     fn stop_in_background(&mut self, instance: &Instance) {
-        let (runtime, own) = (Arc::clone(&self.runtime), instance.clone());
-        let stopping =
-            AbortOnDropHandle::new(tokio::spawn(async move { runtime.stop(&own).await }));
-        self.lingering
-            .insert(instance.node.clone(), (instance.clone(), stopping));
+        let runtime = Arc::clone(&self.runtime);
+        let target = instance.clone();
+        let stop_task =
+            AbortOnDropHandle::new(tokio::spawn(async move { runtime.stop(&target).await }));
+        self.background_stops
+            .insert(instance.node.clone(), (instance.clone(), stop_task));
     }
 
+    /// Removes a node from the runtime, once its instance has stopped.
     async fn remove(
         &mut self,
         label: NodeId,
-        running: Option<Instance>,
+        instance_to_stop: Option<Instance>,
     ) -> Result<(), ServiceError> {
-        if let Some(instance) = running
+        if let Some(instance) = instance_to_stop
             && !self.stop(&instance).await
         {
             return Ok(());
         }
+
         let removed = self.runtime.remove(&label).await;
-        if let Some(error) = self.removals.lasting(&label, &removed) {
+        if let Some(error) = self.removal_retries.lasting(&label, &removed) {
             tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
         }
         match removed {
@@ -297,40 +319,48 @@ impl Reconciler {
                     .await
             }
             Err(error) => {
-                self.count(&error);
+                self.count_error(&error);
                 Ok(())
             }
         }
     }
 
-    async fn leave_data(&self, label: NodeId, error: &RuntimeError) -> Result<(), ServiceError> {
-        self.count(error);
+    /// Reports that a node's key or data could not be deleted, so that the core retries later.
+    async fn report_disposal_failure(
+        &self,
+        label: NodeId,
+        error: &RuntimeError,
+    ) -> Result<(), ServiceError> {
+        self.count_error(error);
         tracing::warn!(node = %label, %error, "cannot clean up the data of {label}; retrying in a minute");
         self.registry
             .input(move |core, at| core.runtime().disposal_failed(at, &label))
             .await
     }
 
-    /// Asks the runtime whether it could start a new node, so that a fault shows before a validator fails.
-    async fn check(&self) -> Result<(), ServiceError> {
+    /// Asks the runtime whether it could start a new node, so that a fault is visible before a
+    /// validator needs replacing.
+    async fn check_preflight(&self) -> Result<(), ServiceError> {
         let release = self
             .registry
             .with_core(|core, _| core.cluster().upgrades.proven())
             .await?;
-        let fault = self.runtime.check(release.as_deref()).await.err();
-        let fault = fault.map(|error| error.notice());
+        let error = self.runtime.check(release.as_deref()).await.err();
+        let fault = error.map(|error| error.notice());
         self.registry
             .input(move |core, at| core.runtime().preflight_checked(at, fault))
             .await
     }
 
-    /// Reports the nodes that run with outdated settings, if a check is due. A failed check leaves the last result in place.
+    /// Reports the nodes that run with outdated settings, if a check is due. A failed check leaves
+    /// the last result in place.
     async fn check_stale(&mut self) {
         let now = self.registry.now();
-        if now < self.stale_check_due {
+        if now < self.next_stale_check_at {
             return;
         }
-        self.stale_check_due = now + STALE_CHECK_INTERVAL;
+        self.next_stale_check_at = now + STALE_CHECK_INTERVAL;
+
         match self.runtime.stale().await {
             Ok(nodes) => {
                 self.registry
@@ -341,31 +371,35 @@ impl Reconciler {
         }
     }
 
-    fn count(&self, error: &RuntimeError) {
+    fn count_error(&self, error: &RuntimeError) {
         self.registry.metrics().runtime_error(error.fault.code());
     }
 
-    /// Lists the runtime's instances at the start, after a tick, and when changes were missed; returns
-    /// `false` when the runtime does not answer.
-    async fn look(&mut self) -> Result<bool, ServiceError> {
-        let due = |looked: Now| self.registry.now().saturating_sub(looked) >= self.tick;
-        if self.looked.is_some_and(|looked| !due(looked)) {
+    /// Lists the runtime's instances at startup, once per tick, and after changes were missed.
+    /// Returns `false` if the runtime does not answer.
+    async fn observe_if_due(&mut self) -> Result<bool, ServiceError> {
+        let is_listing_fresh = self
+            .last_listed_at
+            .is_some_and(|listed_at| self.registry.now().saturating_sub(listed_at) < self.tick);
+        if is_listing_fresh {
             return Ok(true);
         }
-        let missed = self.looked.is_none();
-        // Changes reported before are older than what is seen now; those reported meanwhile are newer,
-        // or the same once more.
-        self.take_waiting().await?;
+        let may_have_missed_changes = self.last_listed_at.is_none();
+
+        // Handle the queued changes first, because they are older than the listing. Changes that
+        // arrive from here on are newer than the listing, or repeat what it shows.
+        self.handle_queued_changes().await?;
+
         let listing = async {
-            let data = self.runtime.chain_data().await?;
-            Ok::<_, RuntimeError>((self.runtime.list().await?, data))
+            let nodes_with_data = self.runtime.chain_data().await?;
+            Ok::<_, RuntimeError>((self.runtime.list().await?, nodes_with_data))
         };
-        let (found, data) = match listing.await {
+        let (instances, nodes_with_data) = match listing.await {
             Ok(listing) => listing,
             Err(error) => {
-                self.count(&error);
+                self.count_error(&error);
                 self.registry.metrics().runtime_answers(false);
-                self.looked = None;
+                self.last_listed_at = None;
                 let text = format!("the {} runtime: {error}", self.runtime.name());
                 let fault = Notice::new(error.fault.code(), text);
                 self.registry
@@ -378,23 +412,32 @@ impl Reconciler {
         self.registry
             .input(move |core, at| core.runtime().set_fault(at, None))
             .await?;
-        for double in self.registry.observe(found, data, missed).await? {
-            tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
-            self.stop(&double).await;
+
+        let unexpected_instances = self
+            .registry
+            .observe(instances, nodes_with_data, may_have_missed_changes)
+            .await?;
+        for instance in unexpected_instances {
+            tracing::warn!(node = %instance.node, "stopping an unexpected instance of {}", instance.node);
+            self.stop(&instance).await;
         }
-        // Before the first start of a node, which would otherwise take a new value without an upgrade.
+
+        // Report the configured release before any node is started. Otherwise a node would run a
+        // newly configured release without going through an upgrade.
         if let Some(setting) = self.runtime.declared_release().await {
             self.registry
                 .input(move |core, at| core.runtime().declare_release(at, setting))
                 .await?;
         }
-        self.check().await?;
-        self.looked = Some(self.registry.now());
+
+        self.check_preflight().await?;
+        self.last_listed_at = Some(self.registry.now());
         Ok(true)
     }
 }
 
-/// Asks the runtime at every tick to expand the volumes that run short, and reports those that it does not.
+/// Asks the runtime at every tick to expand the volumes that are short of space, and reports the
+/// failures to the core.
 async fn expand_volumes(
     registry: Registry,
     runtime: Arc<dyn Runtime>,
@@ -402,11 +445,12 @@ async fn expand_volumes(
 ) -> Result<Infallible, ServiceError> {
     loop {
         sleep(tick).await;
-        let mut faults = Vec::new();
-        for volume in registry
+
+        let volumes = registry
             .with_core(|core, at| core.runtime().volumes_to_expand(at.now))
-            .await?
-        {
+            .await?;
+        let mut faults = Vec::new();
+        for volume in volumes {
             match runtime.expand(&volume).await {
                 Ok(Some(bytes)) => {
                     registry
@@ -419,13 +463,14 @@ async fn expand_volumes(
                 Err(fault) => faults.push((volume.node, Notice::new(fault.code(), &fault))),
             }
         }
+
         registry
             .note(move |core| core.runtime().set_expansion_faults(faults))
             .await;
     }
 }
 
-/// Keeps a reader running beside each node's data that may hold missing blocks.
+/// Keeps a reader process running on each node's retained data that may hold missing blocks.
 async fn run_readers(
     registry: Registry,
     runtime: Arc<dyn Runtime>,
@@ -434,11 +479,13 @@ async fn run_readers(
     loop {
         sleep(READERS_INTERVAL).await;
         let (wanted, release) = registry.wanted_readers().await?;
+
         for node in running.iter().filter(|node| !wanted.contains(node)) {
             if let Err(error) = runtime.remove_reader(node).await {
                 tracing::warn!(%node, %error, "cannot remove a reader; it exits by itself");
             }
         }
+
         for node in wanted.iter().cloned() {
             if !running.contains(&node) {
                 tracing::info!(%node, "reading the data of {node} for blocks that no running node holds");
@@ -450,10 +497,8 @@ async fn run_readers(
             };
             if let Err(error) = runtime.start_reader(&spec).await {
                 tracing::warn!(node = %spec.node, %error, "cannot read the data of {}", spec.node);
-                let (fault, now) = (
-                    Notice::new(error.fault.code(), &error.fault),
-                    registry.now(),
-                );
+                let fault = Notice::new(error.fault.code(), &error.fault);
+                let now = registry.now();
                 registry
                     .note(move |core| core.history().reader_failed(now, spec.node, fault))
                     .await;

@@ -1,4 +1,6 @@
-//! What replicas that share a store in etcd know of it and of each other. See docs/decisions/0041-registry-replicas.md.
+//! Coordination of registry replicas that share a store in etcd.
+//!
+//! See docs/decisions/0041-registry-replicas.md.
 
 pub mod alerts;
 pub mod election;
@@ -12,12 +14,12 @@ use reqwest::Url;
 
 use crate::etcd::EtcdError;
 
-/// What a replica knows about who is active.
+/// Which replica is active, as far as this replica knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// This replica is.
+    /// This replica is active.
     Own,
-    /// Another one is, since this revision.
+    /// The replica at this URL has been active since this etcd revision.
     Other(Url, u64),
     /// An election is under way.
     Vacant,
@@ -25,7 +27,7 @@ pub enum Leadership {
     Unknown(EtcdError),
 }
 
-/// Returns the secret that only holders of the authority key can derive.
+/// Returns the secret that replicas share. Only holders of the authority key can derive it.
 pub fn secret(tokens: &TokenDerivationKey) -> BearerToken {
     tokens
         .replica_secret()

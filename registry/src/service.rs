@@ -1,13 +1,14 @@
-//! The owner of core and store.
+//! The shell around the registry's core: it owns the core and the store.
 //!
-//! Each input takes one lock: the core handles it, and its effects are performed in order, each write synced
-//! before the next effect. Only then the input is answered and the lock released, so nobody ever sees a state
-//! that is ahead of the store. When a write fails, no later effect is performed, every later input is
-//! refused, and the process ends. Inputs run on the blocking pool, so that a caller who disconnects does not
-//! interrupt one half-way.
+//! Each input takes one lock. The core handles the input, and the effects are performed in order,
+//! with each write synced before the next effect. Only then is the input answered and the lock
+//! released, so nobody ever sees a state that is ahead of the store. When a write fails, no later
+//! effect is performed, every later input is refused, and the process exits. Inputs run on the
+//! blocking pool, so that a caller who disconnects does not interrupt one half-way.
 //!
-//! Callers pass their input as a closure to [`Registry::call`], [`Registry::input`] or [`Registry::with_core`]. A method of its own
-//! exists only where the shell adds something: the store, a signature, randomness or a fencing check.
+//! Callers pass their input as a closure to [`Registry::call`], [`Registry::input`] or
+//! [`Registry::with_core`]. An input has a dedicated method only where the shell adds something:
+//! the store, a signature, randomness or a fencing check.
 
 mod audit_quotas;
 mod audit_trail;
@@ -58,7 +59,7 @@ use self::{
     audit_trail::AuditTrail,
     lanes::{Lane, Lanes},
     lease_watch::LeaseWatch,
-    outside::Outside,
+    outside::UnlockedState,
 };
 use crate::{
     alerts::journal::Journal,
@@ -68,15 +69,16 @@ use crate::{
     store::{MAX_EVENTS, Store, StoreError, admin_events},
 };
 
-/// Decisions that `/status` shows.
+/// How many decisions `/status` shows.
 const DECISIONS_SHOWN: usize = 10;
-/// Steps of a recovery that `/status` shows.
-const STEPS_SHOWN: usize = 20;
-/// Most events that a stream reads at once.
+/// How many steps of a recovery `/status` shows.
+const RECOVERY_STEPS_SHOWN: usize = 20;
+/// The maximum number of events that a stream reads at once.
 const EVENTS_PER_READ: usize = 100;
 /// Interval between two steps of a recovery while no answers arrive.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(250);
-/// So many steps in a row are skipped at most while there is nothing to recover and no input arrives.
+/// The maximum number of consecutive recovery steps that are skipped while there is nothing to
+/// recover and no input arrives.
 const MAX_SKIPPED_STEPS: u32 = 3;
 
 /// What the registry needs at its start.
@@ -86,15 +88,15 @@ pub struct Setup {
     pub core: CoreSettings,
     /// The key from which the secrets of all tokens derive.
     pub token_key: TokenDerivationKey,
-    /// What signs for the authority, if its key is not in [`Self::core`].
+    /// The program that signs for the authority, if the key is not in [`Self::core`].
     pub signing: Option<SigningCommand>,
     /// File into which the join token is written.
     pub join_token_file: PathBuf,
-    /// A second file for it.
+    /// A second file into which the join token is written.
     pub shared_token_file: Option<PathBuf>,
-    /// Token that operators must show.
+    /// The token that operators must present.
     pub admin_token: TokenFile,
-    /// Token that readers must show; `None`: anybody may read.
+    /// The token that readers must present. If `None`, anybody may read.
     pub read_token: Option<TokenFile>,
 }
 
@@ -116,7 +118,7 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
-    /// Whether the registry has to end.
+    /// Returns whether the registry has to end.
     fn is_fatal(&self) -> bool {
         matches!(self, Self::Store(_) | Self::Call(CallError::Genesis(_)))
     }
@@ -131,23 +133,24 @@ pub(crate) enum KeyStanding {
     Trusted,
 }
 
-struct Owned {
+/// The state behind the registry's one lock.
+struct LockedState {
     core: Core,
     store: Store,
     audit_trail: AuditTrail,
-    /// Time in the last ticket for a backup.
+    /// The issue time of the last snapshot ticket, in milliseconds since 1970.
     last_ticket_ms: u64,
     lease_watch: Option<LeaseWatch>,
 }
 
 struct Inner {
-    owned: Mutex<Owned>,
-    outside: Outside,
+    owned: Mutex<LockedState>,
+    outside: UnlockedState,
     lanes: Lanes,
 }
 
-/// A handle of the registry; clones are cheap and share it. Its calls fail when the core refuses them, when
-/// the store fails, and when the registry is ending.
+/// A handle of the registry; clones are cheap and share it. Its calls fail when the core refuses
+/// them, when the store fails, and when the registry is ending.
 #[derive(Clone)]
 pub struct Registry(Arc<Inner>, Lane);
 
@@ -163,33 +166,39 @@ impl Registry {
     /// # Errors
     /// When the store fails.
     pub fn open(mut store: Store, setup: Setup) -> Result<Self, ServiceError> {
-        let outside = Outside::new(&setup);
+        let outside = UnlockedState::new(&setup);
         let mut stored = store.load()?;
         if !store.is_shared() {
-            // The predecessor has exited, so none of its calls is still to come, and the data may be needed by now.
+            // The previous registry process has exited, so none of its runtime calls can still
+            // arrive. Forget the steps that it ordered for kept data, because that data may be
+            // needed by now.
             stored
                 .removed_nodes_kept_data
                 .values_mut()
                 .for_each(|data| data.ordered = None);
         }
+
         let audit_trail = AuditTrail::new(&stored.audit_trail);
         let last_entry_id = stored.audit_trail.last_key_value().map(|(key, _)| key.id);
 
-        let opened = Core::open(stored, setup.core, StartId::generate(), outside.at());
+        let opened = Core::open(stored, setup.core, StartId::generate(), outside.clocks());
         let InputOutcome {
             effects,
             answer: mut core,
         } = opened.map_err(CallError::from)?;
         outside.perform(&mut store, effects)?;
         core.skip_event_ids_up_to(last_entry_id.unwrap_or_default());
+
         match store.events_after(0, MAX_EVENTS) {
             Ok(events) => core.restore_from_events(&events),
-            // Healing does not depend on them.
+            // Start anyway, because healing does not depend on past events.
             Err(error) => tracing::warn!(%error, "earlier incidents cannot be shown"),
         }
+
         outside.publish_keys(&core);
         outside.publish_join_token(&core)?;
-        let owned = Mutex::new(Owned {
+
+        let owned = Mutex::new(LockedState {
             core,
             store,
             audit_trail,
@@ -206,10 +215,10 @@ impl Registry {
 
     /// Returns the time since the start.
     pub fn now(&self) -> Now {
-        self.0.outside.started.elapsed()
+        self.0.outside.started_at.elapsed()
     }
 
-    /// Returns the wall clock of the start, milliseconds since 1970.
+    /// Returns when this registry started, in milliseconds since 1970.
     pub fn started_ms(&self) -> u64 {
         self.0.outside.started_ms
     }
@@ -221,7 +230,7 @@ impl Registry {
 
     /// Returns the key that signs directives and epoch records.
     pub fn authority_key(&self) -> PublicKey {
-        self.0.outside.authority
+        self.0.outside.authority_key
     }
 
     /// Returns the key from which the secrets of all tokens derive.
@@ -243,13 +252,14 @@ impl Registry {
     pub fn set_archiver(&self, pid: Option<u32>) {
         self.0
             .outside
-            .archiver
+            .archiver_pid
             .store(pid.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Whether a process is the supervised archiver. A process in another PID namespace has the ID 0.
+    /// Returns whether a process is the supervised archiver. A process in another PID namespace has
+    /// the ID 0.
     pub(crate) fn is_archiver(&self, pid: u32) -> bool {
-        pid != 0 && pid == self.0.outside.archiver.load(Ordering::Relaxed)
+        pid != 0 && pid == self.0.outside.archiver_pid.load(Ordering::Relaxed)
     }
 
     pub(crate) fn standing_of(&self, key: &PublicKey) -> Option<KeyStanding> {
@@ -265,17 +275,17 @@ impl Registry {
             .await;
     }
 
-    /// Whether a node with this key is, or was, on record.
+    /// Returns whether a node with this key is, or was, on record.
     pub fn knows(&self, key: &PublicKey) -> bool {
         self.standing_of(key).is_some()
     }
 
-    /// Whether a node with this key has a seat, or may get one.
+    /// Returns whether a node with this key has a seat, or may get one.
     pub fn trusts(&self, key: &PublicKey) -> bool {
         self.standing_of(key) == Some(KeyStanding::Trusted)
     }
 
-    /// Returns a handle whose inputs wait in this lane.
+    /// Returns a handle whose inputs queue for the lock in `lane`.
     fn in_lane(&self, lane: Lane) -> Self {
         Self(Arc::clone(&self.0), lane)
     }
@@ -285,12 +295,14 @@ impl Registry {
         self.in_lane(Lane::Readers)
     }
 
-    /// Returns the handle for the inputs of a node.
+    /// Returns the handle for a node's inputs. Untrusted nodes queue apart from trusted ones.
     pub(crate) fn of_node(&self, key: &PublicKey) -> Self {
-        self.in_lane(match self.trusts(key) {
-            true => Lane::Trusted,
-            false => Lane::Strangers,
-        })
+        let lane = if self.trusts(key) {
+            Lane::Trusted
+        } else {
+            Lane::Strangers
+        };
+        self.in_lane(lane)
     }
 
     /// Returns a token that is cancelled when the registry ends for any reason.
@@ -300,61 +312,66 @@ impl Registry {
 
     /// Returns why the registry must end, if it must.
     pub fn fatal(&self) -> Option<&str> {
-        self.0.outside.fatal.get().map(String::as_str)
+        self.0.outside.fatal_error.get().map(String::as_str)
     }
 
     /// Resolves when the reconciler should run, after a request or a report.
     pub async fn woken(&self) {
-        self.0.outside.replan.notified().await;
+        self.0.outside.wake_reconciler.notified().await;
     }
 
     /// Returns a receiver that changes whenever there is a new event.
     pub fn newest_event(&self) -> watch::Receiver<u64> {
-        self.0.outside.newest_event.subscribe()
+        self.0.outside.newest_event_id.subscribe()
     }
 
     /// Returns a receiver that changes whenever control streams may have something to send.
     pub fn streams_changed(&self) -> watch::Receiver<u64> {
-        self.0.outside.streams.subscribe()
+        self.0.outside.streams_version.subscribe()
     }
 
-    /// Returns a number that grows whenever the nodes, their addresses or their states may have changed.
+    /// Returns a number that grows whenever the nodes, their addresses or their states may have
+    /// changed.
     pub(crate) fn revision(&self) -> u64 {
-        self.0.outside.revision.load(Ordering::Relaxed)
+        self.0.outside.nodes_revision.load(Ordering::Relaxed)
     }
 
-    /// Uses core and store under the lock.
+    /// Runs `action` under the lock, and stops the registry if the action fails fatally.
     fn locked<T>(
         &self,
-        action: impl FnOnce(&mut Owned, &Outside) -> Result<T, ServiceError>,
+        action: impl FnOnce(&mut LockedState, &UnlockedState) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let outside = &self.0.outside;
         let mut owned = self.0.owned.lock();
-        if outside.fatal.get().is_some() {
+        if outside.fatal_error.get().is_some() {
             return Err(ServiceError::Ending);
         }
+
         let result = action(&mut owned, outside);
         if let Err(error) = &result
             && error.is_fatal()
         {
-            self.stop_for(error);
+            self.stop_on_fatal_error(error);
         }
         result
     }
 
-    fn stop_for(&self, error: &ServiceError) {
+    fn stop_on_fatal_error(&self, error: &ServiceError) {
         tracing::error!(%error, "the registry is stopping: it cannot persist its state");
         // Only the first reason counts.
-        let _ = self.0.outside.fatal.set(error.to_string());
+        let _ = self.0.outside.fatal_error.set(error.to_string());
         self.0.outside.ending.cancel();
     }
 
+    /// Queues `action` in this handle's lane, and runs it under the lock on the blocking pool.
     async fn run<T: Send + 'static>(
         &self,
-        action: impl FnOnce(&mut Owned, &Outside) -> Result<T, ServiceError> + Send + 'static,
+        action: impl FnOnce(&mut LockedState, &UnlockedState) -> Result<T, ServiceError>
+        + Send
+        + 'static,
     ) -> Result<T, ServiceError> {
         let registry = self.clone();
-        // A decision is logged under the request that led to it.
+        // Carry the span along, so that a decision is logged under the request that led to it.
         let span = tracing::Span::current();
         let work = move || span.in_scope(|| registry.locked(action));
         let done = self.0.lanes.run(self.1, work).await;
@@ -366,7 +383,7 @@ impl Registry {
         &self,
         view: impl FnOnce(&mut Core, ClockReadings) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.run(|owned, outside| Ok(view(&mut owned.core, outside.at())))
+        self.run(|owned, outside| Ok(view(&mut owned.core, outside.clocks())))
             .await
     }
 
@@ -386,7 +403,7 @@ impl Registry {
         input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
-            let outcome = input(&mut owned.core, outside.at());
+            let outcome = input(&mut owned.core, outside.clocks());
             owned.settle(outside, outcome)
         })
         .await
@@ -400,18 +417,18 @@ impl Registry {
         + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
-            let outcome = input(&mut owned.core, outside.at());
+            let outcome = input(&mut owned.core, outside.clocks());
             Ok(owned.settle(outside, outcome)??)
         })
         .await
     }
 }
 
-impl Owned {
-    /// Performs the effects of an outcome; only then its answer may be returned.
+impl LockedState {
+    /// Performs the effects of an outcome, and only then returns its answer.
     fn settle<T>(
         &mut self,
-        outside: &Outside,
+        outside: &UnlockedState,
         outcome: InputOutcome<T>,
     ) -> Result<T, ServiceError> {
         outside.perform(&mut self.store, outcome.effects)?;
@@ -430,7 +447,8 @@ impl Registry {
         token: Option<TokenId>,
         request: RegisterRequest,
     ) -> Result<RegisterResponse, ServiceError> {
-        let (key, process) = (signed.key, request.process_id);
+        let key = signed.key;
+        let process = request.process_id;
         let caller = match token {
             Some(TokenId::Instance(_)) => self.clone(),
             _ => self.of_node(&key),
@@ -438,7 +456,7 @@ impl Registry {
         let answer = caller
             .call(move |core, at| core.nodes().register(at, signed, token.as_ref(), &request))
             .await;
-        caller.with_proof(answer, key, process).await
+        caller.sign_refusal_or_hold(answer, key, process).await
     }
 
     /// `POST /frontier`.
@@ -467,20 +485,23 @@ impl Registry {
         label: NodeId,
     ) -> Result<HealthResponse, ServiceError> {
         signed
-            .map_or_else(|| self.in_lane(Lane::Readers), |by| self.of_node(&by.key))
+            .map_or_else(
+                || self.in_lane(Lane::Readers),
+                |caller| self.of_node(&caller.key),
+            )
             .call(move |core, at| core.nodes().poll_health(at, signed, &label))
             .await
     }
 
-    /// `POST /consensus-failure`; `signed` is `None` when an operator reports the failure. Returns the
-    /// reaction.
+    /// `POST /consensus-failure`; `signed` is `None` when an operator reports the failure. Returns
+    /// the reaction.
     pub async fn consensus_failure(
         &self,
         signed: Option<VerifiedCaller>,
         report: ConsensusFailure,
     ) -> Result<Notice, ServiceError> {
         signed
-            .map_or_else(|| self.clone(), |by| self.of_node(&by.key))
+            .map_or_else(|| self.clone(), |caller| self.of_node(&caller.key))
             .call(move |core, at| core.nodes().report_consensus_failure(at, signed, &report))
             .await
     }
@@ -530,7 +551,7 @@ impl Registry {
                 let outcome = owned
                     .core
                     .monitoring()
-                    .status(outside.at(), decisions, steps);
+                    .status(outside.clocks(), decisions, steps);
                 owned.settle(outside, outcome)
             })
             .await
@@ -552,7 +573,7 @@ impl Registry {
             return Err(ServiceError::Ending);
         }
         self.in_lane(Lane::Probes)
-            .run(|owned, outside| Ok(owned.core.views().obstacles(outside.at().now)))
+            .run(|owned, outside| Ok(owned.core.views().obstacles(outside.clocks().now)))
             .await
     }
 
@@ -561,18 +582,18 @@ impl Registry {
         self.for_readers()
             .run(move |owned, outside| {
                 let mut events = admin_events::merged_after(&owned.store, id, EVENTS_PER_READ)?;
-                outside.open_entries.hold_back(&mut events);
+                outside.open_audit_entries.hold_back(&mut events);
                 Ok(events)
             })
             .await
     }
 }
 
-impl Owned {
+impl LockedState {
     /// Returns the newest steps of a recovery, if there is one to show.
     fn recovery_steps(&self) -> Result<Vec<Event>, StoreError> {
         match self.core.recovery().status() {
-            Some(_) => self.store.newest_recovery_steps(STEPS_SHOWN),
+            Some(_) => self.store.newest_recovery_steps(RECOVERY_STEPS_SHOWN),
             None => Ok(Vec::new()),
         }
     }
@@ -598,7 +619,8 @@ impl Registry {
         Ok(unexpected)
     }
 
-    /// Returns the alerts that earlier processes left open, and when this one knows which nodes have failed.
+    /// Returns the alerts that earlier registry processes left open, and the uptime after which
+    /// this process knows which nodes have failed.
     pub(crate) async fn open_alerts(&self) -> Result<(Journal, Now), ServiceError> {
         self.run(|owned, _| {
             Ok((
@@ -614,7 +636,7 @@ impl Registry {
             .await
     }
 
-    /// Returns the plan for now.
+    /// Returns the reconciler's plan for the current state.
     pub async fn plan(&self) -> Result<Plan, ServiceError> {
         self.input(|core, at| core.reconciler().plan(at)).await
     }
@@ -640,8 +662,9 @@ impl Registry {
             let next = *wake_at.borrow_and_update();
             let due = async {
                 match next {
-                    Some(at) => {
-                        tokio::time::sleep_until((self.0.outside.started + at).into()).await;
+                    Some(deadline) => {
+                        tokio::time::sleep_until((self.0.outside.started_at + deadline).into())
+                            .await;
                     }
                     None => std::future::pending().await,
                 }
@@ -660,22 +683,24 @@ impl Registry {
 
     /// Watches for a lost quorum and recovers from it, until the registry ends.
     pub async fn run_recovery(self) {
-        let mut skipped = 0;
+        let mut skipped_steps = 0;
         loop {
             tokio::select! {
                 biased;
                 () = self.ending().cancelled() => return,
-                () = self.0.outside.recover.notified() => {}
+                () = self.0.outside.wake_recovery.notified() => {}
                 () = sleep(RECOVERY_INTERVAL) => {}
             }
-            // A node that falls silent is an input too: see `watch_deadlines`.
-            if self.0.outside.is_recovery_idle.load(Ordering::Relaxed)
-                && skipped < MAX_SKIPPED_STEPS
-            {
-                skipped += 1;
+
+            // Any input clears the idle flag. Skipping cannot hide a node that falls silent,
+            // because `watch_deadlines` turns the silence into an input.
+            let is_idle = self.0.outside.is_recovery_idle.load(Ordering::Relaxed);
+            if is_idle && skipped_steps < MAX_SKIPPED_STEPS {
+                skipped_steps += 1;
                 continue;
             }
-            skipped = 0;
+            skipped_steps = 0;
+
             if let Err(error) = self.step_recovery().await {
                 tracing::debug!(%error, "recovery ends with the registry");
                 return;
@@ -685,19 +710,20 @@ impl Registry {
 
     async fn step_recovery(&self) -> Result<(), ServiceError> {
         self.run(|owned, outside| {
-            let outcome = owned.core.reconciler().advance_recovery(outside.at());
+            let outcome = owned.core.reconciler().advance_recovery(outside.clocks());
             let had_effects = !outcome.effects.is_empty();
             owned.settle(outside, outcome)?;
+
             let recovery = owned.core.recovery();
             let is_busy = had_effects || recovery.is_open() || recovery.status().is_some();
-            let is_idle = !is_busy && outside.all_healthy.load(Ordering::Relaxed);
+            let is_idle = !is_busy && outside.are_all_nodes_healthy.load(Ordering::Relaxed);
             outside.is_recovery_idle.store(is_idle, Ordering::Relaxed);
             Ok(())
         })
         .await
     }
 
-    /// Makes everything durable; the last step before the end.
+    /// Makes all writes durable. This is the last step of a shutdown.
     pub async fn close(&self) -> Result<(), ServiceError> {
         self.ending().cancel();
         self.run(|owned, _| Ok(owned.store.sync()?)).await

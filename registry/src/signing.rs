@@ -1,8 +1,10 @@
-//! Signatures of an authority key that lies elsewhere: in a key management service, in a hardware module, or on another machine.
+//! Signs with an authority key that is kept outside the registry: in a key management service, in a
+//! hardware module, or on another machine.
 //!
-//! The operator names a program. For each signature the registry starts it without arguments, writes the message to its standard
-//! input, and reads the signature, 128 hexadecimal digits, from its standard output. A signature counts once it has been verified.
-//! The program may be slow or fail: decisions are made as quickly then, and leave the registry once they are signed
+//! The operator names a program. For each signature the registry starts the program without
+//! arguments, writes the message to its standard input, and reads the signature, 128 hexadecimal
+//! digits, from its standard output. Every signature is verified before use. A slow or failing
+//! program does not delay decisions, but they leave the registry only once they are signed
 //! ([`axolotl_registry_core::AuthoritySigner`]).
 
 use std::{path::PathBuf, process::Stdio, time::Duration};
@@ -20,10 +22,11 @@ use crate::ca::Derived;
 
 /// Longest time that one signature may take: many times what a service in another region needs.
 pub const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most bytes that are read of an answer: twice the length of a signature, so that a longer one is seen to be none.
-const ANSWER_BYTES: u64 = 256;
-/// Most bytes that are read of what the program says is wrong: a few lines.
-const COMPLAINT_BYTES: u64 = 512;
+/// The read limit for standard output. It is twice the length of a signature, so that an overlong
+/// answer is not truncated into a valid one.
+const MAX_STDOUT_BYTES: u64 = 256;
+/// The read limit for standard error: a few lines.
+const MAX_STDERR_BYTES: u64 = 512;
 
 /// Why the operator's program did not sign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
@@ -95,7 +98,7 @@ pub struct SigningCommand {
 }
 
 impl SigningCommand {
-    /// Returns the program that signs with the key of this public half.
+    /// Creates a command for `program`, whose signatures must verify under `key`.
     pub fn new(program: PathBuf, key: PublicKey) -> Self {
         Self { program, key }
     }
@@ -110,13 +113,14 @@ impl SigningCommand {
     /// # Errors
     /// When there is no valid signature in time.
     pub async fn sign(&self, message: &[u8]) -> Result<Signature, SigningFault> {
-        let answer = timeout(SIGNING_TIMEOUT, self.ask(message)).await;
+        let answer = timeout(SIGNING_TIMEOUT, self.run_program(message)).await;
         let answer = answer.unwrap_or_else(|_| {
             Err(SigningFault::Silent {
                 program: self.program.clone(),
                 seconds: SIGNING_TIMEOUT.as_secs(),
             })
         })?;
+
         let Ok(signature) = answer.parse::<Signature>() else {
             return Err(SigningFault::NoSignature {
                 program: self.program.clone(),
@@ -132,8 +136,8 @@ impl SigningCommand {
         Ok(signature)
     }
 
-    /// Runs the program once. It is killed when nobody waits for it any more.
-    async fn ask(&self, message: &[u8]) -> Result<String, SigningFault> {
+    /// Runs the program once, and returns its output. Dropping the future kills the program.
+    async fn run_program(&self, message: &[u8]) -> Result<String, SigningFault> {
         let not_started = |error: std::io::Error| SigningFault::NotStarted {
             program: self.program.clone(),
             cause: error.to_string(),
@@ -145,16 +149,19 @@ impl SigningCommand {
             .kill_on_drop(true)
             .spawn()
             .map_err(not_started)?;
+
         let stdin = child.stdin.take();
         let send = async move {
             if let Some(mut stdin) = stdin {
-                // A program that does not read the whole message gives no valid signature.
+                // Ignore write errors: a program that does not read the whole message cannot return
+                // a valid signature.
                 let _ = stdin.write_all(message).await;
             }
         };
-        let answer = read(child.stdout.take(), ANSWER_BYTES);
-        let complaint = read(child.stderr.take(), COMPLAINT_BYTES);
+        let answer = read_limited(child.stdout.take(), MAX_STDOUT_BYTES);
+        let complaint = read_limited(child.stderr.take(), MAX_STDERR_BYTES);
         let ((), answer, complaint) = tokio::join!(send, answer, complaint);
+
         let status = child.wait().await.map_err(not_started)?;
         if !status.success() {
             return Err(SigningFault::Failed {
@@ -171,23 +178,24 @@ impl SigningCommand {
     /// # Errors
     /// When the program does not sign, or signs the same bytes in different ways.
     pub async fn derive(&self) -> Result<Derived, SigningFault> {
-        let tokens = self.sign(domain::TOKEN_KEY).await?;
-        if self.sign(domain::TOKEN_KEY).await? != tokens {
+        let token_signature = self.sign(domain::TOKEN_KEY).await?;
+        if self.sign(domain::TOKEN_KEY).await? != token_signature {
             return Err(SigningFault::Unsteady {
                 program: self.program.clone(),
             });
         }
-        let ca = self.sign(domain::CA_KEY).await?;
-        Ok(Derived::new(&tokens.0, &ca.0))
+
+        let ca_signature = self.sign(domain::CA_KEY).await?;
+        Ok(Derived::new(&token_signature.0, &ca_signature.0))
     }
 }
 
-/// Reads what the program writes, up to a bound; the rest is refused.
-async fn read(from: Option<impl AsyncRead + Unpin>, most: u64) -> String {
+/// Reads up to `max_bytes` of the program's output, and then closes the pipe.
+async fn read_limited(pipe: Option<impl AsyncRead + Unpin>, max_bytes: u64) -> String {
     let mut bytes = Vec::new();
-    if let Some(from) = from {
-        // What was read before an error is judged like any other answer.
-        let _ = from.take(most).read_to_end(&mut bytes).await;
+    if let Some(pipe) = pipe {
+        // Ignore read errors: the partial output is validated like any other.
+        let _ = pipe.take(max_bytes).read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).trim().to_owned()
 }

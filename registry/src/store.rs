@@ -1,7 +1,7 @@
 //! The registry's durable state: typed tables over sled (`embedded`) or etcd (`shared`).
 //!
-//! [`Store::write`] returns only after the write is durable. Events are synced with the next write or within
-//! half a second. A store of an earlier release is migrated when it is opened.
+//! [`Store::write`] returns only after the write is durable. Events are synced with the next write
+//! or within half a second. A store of an earlier release is migrated when it is opened.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -63,26 +63,28 @@ use self::{
 pub use self::{copy::StoreCopy, error::StoreError};
 use crate::alerts::journal::Journal;
 
-/// Silences sled's line for each buffer of a failed write. It also returns the error to the store, which names the cause.
+/// A log filter that silences the line that sled logs for each buffer of a failed write. sled also
+/// returns the error to the store, which reports the cause.
 pub const LOG_FILTER: &str =
     "sled::pagecache::iobuf=off,sled::pagecache::logger=off,sled::context=off";
 /// Events kept for `Last-Event-ID`; older ones are dropped.
 pub const MAX_EVENTS: usize = 1_000;
-/// Key of the recoveries' intent and ballots in `meta`.
-const LEDGER: &str = "recovery";
+/// Key in `meta` of the recoveries' intent and ballots.
+const BALLOT_STATE_KEY: &str = "recovery";
 /// Key in `meta` of the newest ballot, for replicas outside Kubernetes. It is never copied.
 const LEASE: &str = "lease";
 /// Key in `meta` of the last join token that was made from a shared secret.
-const IMPORTED_TOKEN: &str = "imported_join_token";
+const IMPORTED_TOKEN_KEY: &str = "imported_join_token";
 /// Key in `meta` of the appointment of the authority key.
 const APPOINTMENT: &str = "appointment";
-/// Start of the keys in `meta` that each hold the end of an epoch. Earlier releases ignore them, but would refuse a new table.
-const EPOCH_END: &str = "epoch_end.";
+/// Prefix of the keys in `meta` that each hold the end of an epoch. Earlier releases ignore unknown
+/// keys, but would refuse a new table.
+const EPOCH_END_PREFIX: &str = "epoch_end.";
 /// Version of this layout.
 const FORMAT: u32 = 3;
-/// In place of the version while a backup or another store is written into the store.
+/// Replaces the version while a backup or another store is being written into the store.
 const UNFINISHED: u32 = 0;
-/// In place of the version once the store was moved away, so that every release refuses it.
+/// Replaces the version once the store was moved away, so that every release refuses the store.
 const MOVED: u32 = u32::MAX;
 
 /// Returns the directory of the store in a registry's data directory.
@@ -99,8 +101,9 @@ pub fn counter_file(store_dir: &Path) -> PathBuf {
 #[derive(Debug)]
 pub struct Store {
     backend: Box<dyn Backend>,
-    writes: u64,
+    write_count: u64,
     revision: u64,
+    /// For tests: the value of `write_count` from which on every write fails.
     fail_at: Option<u64>,
 }
 
@@ -124,7 +127,8 @@ fn check_format(format: Option<u32>, location: String) -> Result<(), StoreError>
 }
 
 impl Store {
-    /// Opens the embedded store in `dir`, which is created when missing. A second process is refused.
+    /// Opens the embedded store in `dir`, which is created when missing. A second process is
+    /// refused.
     ///
     /// # Errors
     /// When the store cannot be opened, or has another format.
@@ -132,7 +136,8 @@ impl Store {
         Self::open_any(dir)?.prepare()
     }
 
-    /// Reads the embedded store of a stopped registry from a temporary copy, since sled repairs and rewrites whatever it opens.
+    /// Reads the embedded store of a stopped registry from a temporary copy, since sled repairs and
+    /// rewrites whatever it opens.
     ///
     /// # Errors
     /// As [`Self::open`], and that of `read`.
@@ -154,13 +159,15 @@ impl Store {
     /// Opens an embedded store of any format.
     pub fn open_any(dir: &Path) -> Result<Self, StoreError> {
         let embedded = Embedded::open(dir)?;
-        let (found, witnessed) = embedded.counts();
-        let mut store = Self::on(embedded);
-        // Before any other write, which would make the counts agree.
+        let (found, witnessed) = embedded.write_counts();
+        let mut store = Self::with_backend(embedded);
+
+        // Fence a store that has lost writes before making any other write, because a write makes
+        // the two counts agree again.
         if found < witnessed {
             tracing::warn!(store = %dir.display(), found, witnessed, "the registry's store has lost writes: it is damaged, an older copy, or was deleted");
-            let ledger = store.get_meta(LEDGER)?.unwrap_or_default();
-            if let Some(fence) = fence_lost_writes(&ledger, found, witnessed)
+            let ballot_state = store.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default();
+            if let Some(fence) = fence_lost_writes(&ballot_state, found, witnessed)
                 && !store.is_vacant()?
             {
                 store.write(&fence)?;
@@ -171,13 +178,13 @@ impl Store {
 
     /// Returns the store in etcd, of any format.
     pub fn shared(tables: SharedTables) -> Self {
-        Self::on(tables)
+        Self::with_backend(tables)
     }
 
-    fn on(backend: impl Backend + 'static) -> Self {
+    fn with_backend(backend: impl Backend + 'static) -> Self {
         Self {
             backend: Box::new(backend),
-            writes: 0,
+            write_count: 0,
             revision: 0,
             fail_at: None,
         }
@@ -190,6 +197,7 @@ impl Store {
             Some(FIRST_FORMAT) => migration::migrate(&mut self)?,
             _ => self.check_usable()?,
         }
+
         if self.get_meta::<String>("store_id")?.is_none() {
             let id = hex::encode(axolotl_common::crypto::random_bytes::<8>());
             self.put_meta("store_id", &id)?;
@@ -206,7 +214,8 @@ impl Store {
         self.get_meta("format")
     }
 
-    /// Whether no chain was formed or adopted with this store, or a restore into it did not finish.
+    /// Returns whether no chain was formed or adopted with this store, or a restore into it did not
+    /// finish.
     pub fn is_vacant(&self) -> Result<bool, StoreError> {
         match self.format()? {
             None | Some(UNFINISHED) => Ok(true),
@@ -215,25 +224,25 @@ impl Store {
         }
     }
 
-    /// Whether an earlier writer may still be running.
+    /// Returns whether an earlier writer may still be running.
     pub(crate) fn is_shared(&self) -> bool {
         self.backend.is_shared()
     }
 
-    /// Whether the store was disabled by a move.
+    /// Returns whether the store was disabled by a move.
     pub fn is_moved(&self) -> Result<bool, StoreError> {
         Ok(self.format()? == Some(MOVED))
     }
 
-    /// Makes the `n`th write from now fail, and all after it: the store is then in the state that a kill
-    /// at that point would leave. For tests.
+    /// Makes the `n`th write from now fail, and all after it: the store is then in the state that a
+    /// kill at that point would leave. For tests.
     pub fn fail_at(&mut self, n: u64) {
-        self.fail_at = Some(self.writes + n);
+        self.fail_at = Some(self.write_count + n);
     }
 
     /// Returns the number of writes so far.
     pub fn writes(&self) -> u64 {
-        self.writes
+        self.write_count
     }
 
     /// Returns the number of writes so far that made earlier backups out of date.
@@ -252,9 +261,11 @@ impl Store {
     }
 
     fn commit(&mut self, batch: Batch) -> Result<(), StoreError> {
-        self.writes += 1;
+        self.write_count += 1;
         match self.fail_at {
-            Some(at) if self.writes >= at => Err(StoreError::Injected(self.writes)),
+            Some(first_failing) if self.write_count >= first_failing => {
+                Err(StoreError::Injected(self.write_count))
+            }
             _ => self.backend.apply(batch, Durability::Now),
         }
     }
@@ -298,6 +309,7 @@ impl Store {
         entries.map(move |entry| decode(table.name(), &entry?.1))
     }
 
+    /// Returns all values of a table, indexed by `key`.
     fn all<K: Ord, T: DeserializeOwned>(
         &self,
         table: Table,
@@ -317,8 +329,10 @@ impl Store {
         Ok(StoreContents {
             authority_key: self.authority()?,
             registry_starts: self.all(Table::Starts, StoredRegistryStart::start)?,
-            nodes: self.all(Table::Nodes, |r: &NodeRecord| r.label.clone())?,
-            managed_nodes: self.all(Table::Managed, |r: &StoredManagedNode| r.label.clone())?,
+            nodes: self.all(Table::Nodes, |node: &NodeRecord| node.label.clone())?,
+            managed_nodes: self.all(Table::Managed, |node: &StoredManagedNode| {
+                node.label.clone()
+            })?,
             genesis: self.genesis()?,
             foreign_genesis_hash: self.get_meta("foreign_genesis")?,
             epoch_records: self
@@ -330,12 +344,12 @@ impl Store {
             validator_target: self.get_meta("target")?,
             highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),
             is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
-            ballot_state: self.get_meta(LEDGER)?.unwrap_or_default(),
+            ballot_state: self.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default(),
             seal_statements: self.all(Table::Statements, |signed: &SignedSealStatement| {
                 signed.statement.author
             })?,
             join_token: self.join_token()?,
-            validator_tokens: self.all(Table::Tokens, |t: &ValidatorToken| t.id.clone())?,
+            validator_tokens: self.all(Table::Tokens, |token: &ValidatorToken| token.id.clone())?,
             removed_nodes_kept_data: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
             equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
                 *found.evidence.validator()
@@ -357,9 +371,9 @@ impl Store {
 
     fn epoch_ends(&self) -> Result<BTreeMap<Epoch, EpochEnd>, StoreError> {
         let mut ends = BTreeMap::new();
-        for entry in self.backend.range(Table::Meta, EPOCH_END.as_bytes()) {
+        for entry in self.backend.range(Table::Meta, EPOCH_END_PREFIX.as_bytes()) {
             let (key, value) = entry?;
-            if !key.starts_with(EPOCH_END.as_bytes()) {
+            if !key.starts_with(EPOCH_END_PREFIX.as_bytes()) {
                 break;
             }
             let end: EpochEnd = decode(Table::Meta.name(), &value)?;
@@ -397,7 +411,8 @@ impl Store {
         self.get_meta("join_token")
     }
 
-    /// Returns the alerts that the receiver may take for open. Earlier releases ignore them.
+    /// Returns the alerts that the alert receiver may still consider open. Earlier releases ignore
+    /// this entry.
     pub(crate) fn open_alerts(&self) -> Result<Journal, StoreError> {
         Ok(self.get_meta("open_alerts")?.unwrap_or_default())
     }
@@ -408,15 +423,16 @@ impl Store {
 
     /// Returns the last join token that was imported, even if it was rotated since.
     pub fn imported_join_token(&self) -> Result<Option<Token>, StoreError> {
-        let line: Option<String> = self.get_meta(IMPORTED_TOKEN)?;
+        let line: Option<String> = self.get_meta(IMPORTED_TOKEN_KEY)?;
         Ok(line.and_then(|line| line.parse().ok()))
     }
 
-    /// Makes a token whose secret cannot be derived the join token.
+    /// Sets the join token to an imported token, whose secret is stored because it cannot be
+    /// derived.
     pub(crate) fn import_join_token(&mut self, token: &Token) -> Result<(), StoreError> {
         let mut batch = Batch::default();
         batch.put_meta("join_token", &token.id().to_string());
-        batch.put_meta(IMPORTED_TOKEN, &*token.reveal());
+        batch.put_meta(IMPORTED_TOKEN_KEY, &*token.reveal());
         self.commit(batch)
     }
 
@@ -425,17 +441,19 @@ impl Store {
         self.get_meta(APPOINTMENT)
     }
 
-    /// Returns the newer of an appointment from a file and the stored one, which it stores. Replicas without the file get it this way.
+    /// Returns the newer of `own`, the appointment from a file, and the stored appointment. If
+    /// `own` is newer, it is stored, so that replicas without the file get it too.
     pub fn share_appointment(
         &mut self,
         own: Option<Box<Appointment>>,
     ) -> Result<Option<Box<Appointment>>, StoreError> {
         let stored = self.appointment()?;
-        if Appointment::generation_of(own.as_deref())
-            <= Appointment::generation_of(stored.as_deref())
-        {
+        let own_generation = Appointment::generation_of(own.as_deref());
+        let stored_generation = Appointment::generation_of(stored.as_deref());
+        if own_generation <= stored_generation {
             return Ok(stored.or(own));
         }
+
         self.put_meta(APPOINTMENT, &own)?;
         Ok(own)
     }
@@ -450,21 +468,25 @@ impl Store {
         self.put_meta(LEASE, &ballot)
     }
 
-    /// Drops the lease and suspends an open recovery, if a witness cannot tell this store from a restored snapshot. It must be the
-    /// first write of a term, since any write makes the witness trust what is left.
+    /// Drops the lease and suspends an open recovery, if the witness cannot distinguish this store
+    /// from a restored snapshot. This must be the first write of a replica's term, because any
+    /// write makes the witness trust what remains in the store.
     pub fn drop_unwitnessed(&mut self, witness: &StoreRollbackWitness) -> Result<(), StoreError> {
         if witness.trusts_lease() {
             return Ok(());
         }
-        let suspension = witness.suspend_recovery(&self.get_meta(LEDGER)?.unwrap_or_default());
+
+        let suspension =
+            witness.suspend_recovery(&self.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default());
         let batch = suspension.map(|write| writes::batch_for(&write, self));
         let mut batch = batch.transpose()?.unwrap_or_default();
         batch.remove(Table::Meta, LEASE);
         self.commit(batch)
     }
 
-    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. A change of leader displaces an earlier one if it can, since a
-    /// busy chain has a thousand of them a day. Does not wait for the disk.
+    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. A leader change displaces an
+    /// earlier leader change if possible, because a busy chain has a thousand of them a day. Does
+    /// not wait for the disk.
     ///
     /// # Errors
     /// When the store fails.
@@ -472,11 +494,15 @@ impl Store {
         let mut batch = Batch::default();
         let surplus = (self.backend.len(Table::Events) + 1).saturating_sub(MAX_EVENTS);
         let is_leader = |event: &Event| event.kind == EventKind::Leader;
-        let earlier = (surplus == 1 && is_leader(event)).then(|| {
-            let mut events = self.values::<Event>(Table::Events, &[]).flatten();
-            events.find(is_leader)
-        });
-        match earlier.flatten() {
+        let oldest_leader_change = if surplus == 1 && is_leader(event) {
+            self.values::<Event>(Table::Events, &[])
+                .flatten()
+                .find(is_leader)
+        } else {
+            None
+        };
+
+        match oldest_leader_change {
             Some(earlier) => batch.remove(Table::Events, earlier.id.to_be_bytes()),
             None => {
                 for oldest in self.backend.range(Table::Events, &[]).take(surplus) {
@@ -484,6 +510,7 @@ impl Store {
                 }
             }
         }
+
         batch.put(Table::Events, event.id.to_be_bytes(), event);
         self.backend.apply(batch, Durability::Soon)
     }

@@ -1,7 +1,9 @@
-//! Traces of nodes that join: how long each step took from the failure of a validator until another node votes.
+//! Traces of nodes that join: how long each step took from the failure of a validator until another
+//! node votes.
 //!
-//! All of it follows from the registry's events. The node adds its own steps to the same trace, whose id both derive from the
-//! genesis and the node's label. What began before this start of the registry is not in it.
+//! The spans are derived from the registry's events. The node adds its own spans to the same trace,
+//! whose ID both sides derive from the genesis and the node's label. Steps that began before this
+//! start of the registry are not traced.
 
 #[cfg(test)]
 mod tests;
@@ -24,31 +26,32 @@ use crate::service::{Registry, ServiceError};
 
 /// Codes of events that begin the failure of a validator.
 const FAILED: [&str; 3] = ["failed", "not_voting", "equivocated"];
-/// Codes of events that end it without a replacement.
+/// Codes of events that end a validator's failure without a replacement.
 const RETURNED: [&str; 3] = ["healthy", "votes_again", "removed"];
 /// Codes of events with the validators of an epoch.
 const EPOCHS: [&str; 2] = ["genesis_formed", "epoch_in_force"];
-/// Code of the event that begins the way of a node.
+/// Code of the event with which a node starts to join.
 const ADDED: &str = "node_added";
-/// Code of the event after which its process runs.
+/// Code of the event after which a joining node's process runs.
 const SPAWNED: &str = "spawned";
-/// Code of the event that ends it without a seat.
+/// Code of the event that removes a joining node before it gets a seat.
 const REMOVED: &str = "removed";
 /// Code of the event after which validators may decide on an epoch.
 const SIGNED: &str = "epoch_signed";
 
-/// Nodes on their way to a seat, and the validators that they may replace. Both are as many as the registry has on record.
+/// Tracks nodes on their way to a seat, and the validators that they may replace. Both are bounded
+/// by the number of nodes on record.
 #[derive(Debug, Default)]
-struct Joins {
+struct JoinTracker {
     genesis: Option<Hash>,
     validators: BTreeSet<NodeId>,
-    /// Since when they failed, and the number of the event.
-    failed: BTreeMap<NodeId, (SystemTime, u64)>,
-    added: BTreeMap<NodeId, SystemTime>,
-    signed: Option<SystemTime>,
+    /// For each failed validator, the time and ID of the event that reported the failure.
+    failed_validators: BTreeMap<NodeId, (SystemTime, u64)>,
+    node_added_at: BTreeMap<NodeId, SystemTime>,
+    epoch_signed_at: Option<SystemTime>,
 }
 
-impl Joins {
+impl JoinTracker {
     fn begin(status: &StatusResponse) -> Self {
         let validators = status
             .nodes
@@ -61,37 +64,42 @@ impl Joins {
         }
     }
 
-    /// Returns the steps that end with an event.
+    /// Processes an event, and returns the spans that end with it.
     fn follow(&mut self, event: &Event) -> Vec<Span> {
         let Ok(at) = humantime::parse_rfc3339(&event.time) else {
             return Vec::new();
         };
         let code = event.code.as_str();
+
         if EPOCHS.contains(&code) {
-            return self.seated(at, event);
+            return self.on_new_epoch(at, event);
         }
         if code == SIGNED {
-            self.signed = Some(at);
+            self.epoch_signed_at = Some(at);
         }
+
         let Some(node) = &event.node else {
             return Vec::new();
         };
         if FAILED.contains(&code) && self.validators.contains(node) {
             let failure = (at, event.id);
-            self.failed.entry(node.clone()).or_insert(failure);
+            self.failed_validators
+                .entry(node.clone())
+                .or_insert(failure);
         }
         if RETURNED.contains(&code) {
-            self.failed.remove(node);
+            self.failed_validators.remove(node);
         }
+
         match code {
             ADDED => {
-                self.added.insert(node.clone(), at);
+                self.node_added_at.insert(node.clone(), at);
             }
             REMOVED => {
-                self.added.remove(node);
+                self.node_added_at.remove(node);
             }
             SPAWNED => {
-                let added = self.added.get(node);
+                let added = self.node_added_at.get(node);
                 let span = added.and_then(|added| self.span(node, Stage::Runtime, (*added, at)));
                 return span.into_iter().collect();
             }
@@ -100,30 +108,35 @@ impl Joins {
         Vec::new()
     }
 
-    fn seated(&mut self, at: SystemTime, event: &Event) -> Vec<Span> {
+    /// Records the new validator set, and returns the spans of the nodes that got a seat.
+    fn on_new_epoch(&mut self, at: SystemTime, event: &Event) -> Vec<Span> {
         let data = event.data.clone().unwrap_or_default();
         let Ok(validators) = serde_json::from_value(data["validators"].clone()) else {
             return Vec::new();
         };
-        let before = std::mem::replace(&mut self.validators, validators);
-        let signed = self.signed.take();
+        let previous_validators = std::mem::replace(&mut self.validators, validators);
+        let signed = self.epoch_signed_at.take();
         if let Ok(genesis) = serde_json::from_value(data["genesis"].clone()) {
             // The first validators replace nobody.
             self.genesis = Some(genesis);
-            self.added.clear();
+            self.node_added_at.clear();
             return Vec::new();
         }
-        let gone: Vec<&NodeId> = before.difference(&self.validators).collect();
-        let failed = gone.iter().filter_map(|node| self.failed.remove(*node));
-        let failed = failed.min();
-        let gone: Vec<&str> = gone.into_iter().map(NodeId::as_str).collect();
+
+        let departed: Vec<&NodeId> = previous_validators.difference(&self.validators).collect();
+        let first_failure = departed
+            .iter()
+            .filter_map(|node| self.failed_validators.remove(*node))
+            .min();
+        let departed: Vec<&str> = departed.into_iter().map(NodeId::as_str).collect();
+
         let mut spans = Vec::new();
-        for node in self.validators.difference(&before) {
-            let added = self.added.remove(node);
-            let since = failed.map(|(at, _)| at).or(added).unwrap_or(at);
+        for node in self.validators.difference(&previous_validators) {
+            let added = self.node_added_at.remove(node);
+            let since = first_failure.map(|(at, _)| at).or(added).unwrap_or(at);
             if let Some(mut join) = self.span(node, Stage::Join, (since, at)) {
-                let replaced = ("axolotl.replaces", gone.join(", "));
-                let failure = failed.map(|(_, event)| ("axolotl.event", event.to_string()));
+                let replaced = ("axolotl.replaces", departed.join(", "));
+                let failure = first_failure.map(|(_, event)| ("axolotl.event", event.to_string()));
                 join.attributes
                     .extend([replaced].into_iter().chain(failure));
                 spans.push(join);
@@ -133,7 +146,7 @@ impl Joins {
         spans
     }
 
-    /// Returns a step of a node; `None` before there is a chain.
+    /// Returns the span for one stage of a node's join, or `None` before there is a chain.
     fn span(
         &self,
         node: &NodeId,
@@ -162,6 +175,7 @@ pub(crate) async fn run(registry: Registry, collector: Url) {
             return;
         }
     };
+
     let ending = registry.ending().clone();
     tokio::select! {
         () = ending.cancelled() => {}
@@ -177,13 +191,13 @@ pub(crate) async fn run(registry: Registry, collector: Url) {
 
 async fn follow(registry: &Registry, spans: &Spans) -> Result<(), ServiceError> {
     let mut newest = registry.newest_event();
-    let mut last = *newest.borrow_and_update();
-    let mut joins = Joins::begin(&registry.status().await?);
+    let mut last_event_id = *newest.borrow_and_update();
+    let mut joins = JoinTracker::begin(&registry.status().await?);
     while newest.changed().await.is_ok() {
         loop {
-            let events = registry.events_after(last).await?;
+            let events = registry.events_after(last_event_id).await?;
             let Some(event) = events.last() else { break };
-            last = event.id;
+            last_event_id = event.id;
             for span in events.iter().flat_map(|event| joins.follow(event)) {
                 spans.push(span);
             }

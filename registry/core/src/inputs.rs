@@ -74,40 +74,37 @@ pub struct Core {
     cluster: Cluster,
     recovery: Recovery,
     start: StoredRegistryStart,
-    /// Number of the next event.
-    next_number: u64,
-    /// Number of the next control stream.
-    next_stream: u64,
-    sightings: RuntimeListingMemory,
+    next_event_number: u64,
+    next_stream_number: u64,
+    listing_memory: RuntimeListingMemory,
     /// Fault of the runtime, if there is one.
     runtime_fault: Option<Notice>,
     /// Why the authority's signer is unavailable, if it is.
     signing_fault: Option<Notice>,
     /// Size of the registry's backup in its cluster; 0 where there is none.
-    backup_bytes: usize,
+    registry_backup_bytes: usize,
     /// Volumes that the runtime failed to expand, with its reasons.
-    unexpanded: Vec<(NodeId, Notice)>,
-    reports: ShellReports,
-    announced: LastAnnouncedState,
+    volume_expansion_faults: Vec<(NodeId, Notice)>,
+    shell_reports: ShellReports,
+    last_announced: LastAnnouncedState,
     monitor: Monitor,
-    /// Reasons for waiting in the last plan.
-    waiting: Vec<PlanWaitReason>,
-    /// Progress of a recovery that was logged last.
-    logged: Option<LoggedRecoveryProgress>,
+    /// The reasons for waiting in the last plan. Only a new reason becomes an event.
+    last_wait_reasons: Vec<PlanWaitReason>,
+    last_logged_recovery: Option<LoggedRecoveryProgress>,
 }
 
 impl Core {
-    /// Restores the core from a store. `fresh` names this start.
+    /// Restores the core from a store. `start_id` identifies this start of the registry.
     ///
     /// # Errors
     /// When the stored genesis is invalid.
     pub fn open(
         mut stored: StoreContents,
         settings: CoreSettings,
-        fresh: StartId,
+        start_id: StartId,
         at: ClockReadings,
     ) -> Result<InputOutcome<Self>, GenesisError> {
-        let start = stored.next_start(fresh, at.wall_ms);
+        let start = stored.next_start(start_id, at.wall_ms);
         stored.registry_starts.insert(start.start(), start.clone());
         let mut effects = vec![Effect::Persist(StoreWrite::Start(start.clone()))];
 
@@ -117,7 +114,7 @@ impl Core {
             effects.push(Effect::Persist(StoreWrite::Authority(key)));
         }
         if stored.join_token.is_none() {
-            let id = fresh.0;
+            let id = start_id.0;
             let token = TokenId::Issued(std::array::from_fn(|index| id[index]));
             effects.push(Effect::Persist(StoreWrite::JoinToken(token.clone())));
             stored.join_token = Some(token);
@@ -136,22 +133,22 @@ impl Core {
             Appointment::generation_of(settings.appointment.as_deref());
 
         let mut core = Self {
-            sightings: RuntimeListingMemory::new(&cluster.kernel),
+            listing_memory: RuntimeListingMemory::new(&cluster.kernel),
             monitor: Monitor::restored(&cluster.kernel, &[]),
             cluster,
             recovery,
             settings,
-            next_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
+            next_event_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
             start,
-            next_stream: 1,
+            next_stream_number: 1,
             runtime_fault: None,
             signing_fault: None,
-            backup_bytes: 0,
-            unexpanded: Vec::new(),
-            reports: ShellReports::default(),
-            announced: LastAnnouncedState::default(),
-            waiting: Vec::new(),
-            logged: None,
+            registry_backup_bytes: 0,
+            volume_expansion_faults: Vec::new(),
+            shell_reports: ShellReports::default(),
+            last_announced: LastAnnouncedState::default(),
+            last_wait_reasons: Vec::new(),
+            last_logged_recovery: None,
         };
 
         let started = core.turn(at, |core, out| {
@@ -185,7 +182,7 @@ impl Core {
     /// start, and a reader that has seen that start's events would miss any with lower IDs.
     pub fn skip_event_ids_up_to(&mut self, stored_id: u64) {
         if stored_id >> NUMBERS_PER_START_BITS == self.start.start_number {
-            self.next_number = self.next_number.max(stored_id + 1);
+            self.next_event_number = self.next_event_number.max(stored_id + 1);
         }
     }
 
@@ -286,19 +283,19 @@ impl Core {
         at: ClockReadings,
         handle: impl FnOnce(&mut Self, &mut EffectCollector) -> T,
     ) -> InputOutcome<T> {
-        let mut out = EffectCollector::new(at, self.next_number);
+        let mut out = EffectCollector::new(at, self.next_event_number);
         self.cluster.maintenance.expire(&mut out);
 
-        // The kernel reads a copy of the features' claims. Both the expiry above and the input can
-        // make that copy stale.
+        // The kernel reads a copy of the features' requests to the planner. Both the expiry above
+        // and the input can make that copy stale.
         self.cluster.publish_feature_requests();
         let answer = handle(self, &mut out);
         self.cluster.publish_feature_requests();
 
         self.review(&mut out);
 
-        let (effects, next_number) = out.finish();
-        self.next_number = next_number;
+        let (effects, next_event_number) = out.finish();
+        self.next_event_number = next_event_number;
         InputOutcome { effects, answer }
     }
 
@@ -328,23 +325,23 @@ impl Core {
     /// Returns the event that announces this start.
     fn start_event(&self) -> ClusterEvent {
         let state = &self.cluster.kernel;
-        let start = self.start.start_number;
-        let nodes = state.nodes.all().len();
+        let registry_start_counter = self.start.start_number;
+        let registered_nodes = state.nodes.all().len();
 
         match (state.membership.chain(), state.membership.foreign_genesis()) {
             (Some(chain), _) => ClusterEvent::Started {
-                registry_start_counter: start,
+                registry_start_counter,
                 chain_id: chain.genesis_document.chain().id,
-                registered_nodes: nodes,
+                registered_nodes,
             },
             (None, Some(genesis)) => ClusterEvent::StartedWithoutStore {
-                registry_start_counter: start,
+                registry_start_counter,
                 genesis,
             },
             (None, None) => ClusterEvent::StartedForming {
-                registry_start_counter: start,
+                registry_start_counter,
                 required_genesis_validators: state.rules.genesis_nodes,
-                registered_nodes: nodes,
+                registered_nodes,
             },
         }
     }
@@ -364,7 +361,7 @@ impl Core {
     fn announcer<'a>(&'a mut self, out: &'a mut EffectCollector) -> StateChangeAnnouncer<'a> {
         StateChangeAnnouncer {
             state: &mut self.cluster.kernel,
-            last_announced: &mut self.announced,
+            last_announced: &mut self.last_announced,
             out,
         }
     }
@@ -397,7 +394,7 @@ impl Core {
             state: &mut self.cluster.kernel,
             recovery: &mut self.recovery,
             is_runtime_responding: self.runtime_fault.is_none(),
-            last_logged: &mut self.logged,
+            last_logged: &mut self.last_logged_recovery,
             settings: &self.settings,
             out,
         }

@@ -3,8 +3,9 @@
 //! node replaces a failed validator, and how a lost quorum is recovered.
 //!
 //! This crate has no clock, no randomness and no I/O. Each input is a method of a handle that
-//! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the [`ClockReadings`] and
-//! random values as arguments, and returns an [`InputOutcome`]: effects, and an answer for the caller.
+//! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the
+//! [`ClockReadings`] and random values as arguments, and returns an [`InputOutcome`]: effects, and
+//! an answer for the caller.
 //!
 //! ```text
 //!  call, change, time ──> Core ──> [ Persist, Event, NotifyStreams, … ] ──> answer

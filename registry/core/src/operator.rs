@@ -13,7 +13,7 @@ use crate::{
     cluster::Cluster,
     features::{
         history::{expiry, handover, types::DataStep},
-        maintenance::requests::Decided,
+        maintenance::requests::MaintenanceDecision,
         scaling,
         upgrades::{steps::Upgrader, types::UpgradeChange},
     },
@@ -67,7 +67,7 @@ impl OperatorHandler<'_> {
     /// nothing, and is only reported to the caller.
     pub(crate) fn apply_maintenance(
         &mut self,
-        (event, reservation): Decided,
+        (event, reservation): MaintenanceDecision,
     ) -> AcceptedChangeResponse {
         let decision = ClusterEvent::Maintenance(event);
         let Some(reservation) = reservation else {
@@ -127,7 +127,7 @@ impl OperatorHandler<'_> {
 
         // The set does not grow while a validator is down, so the response names those that are.
         let observed = snapshot::observe(kernel, self.out.input_time.now, None);
-        let failed = observed
+        let non_voting_validators = observed
             .seats
             .iter()
             .filter(|seat| !seat.condition.is_voting())
@@ -138,7 +138,7 @@ impl OperatorHandler<'_> {
             current_validators,
             target_validators: target,
             unapproved_change_delay_s: delay_s,
-            non_voting_validators: failed,
+            non_voting_validators,
         }))
     }
 
@@ -199,13 +199,9 @@ impl OperatorHandler<'_> {
         if kernel.membership.chain().is_none() {
             return Err(CallRefusal::StillForming.into());
         }
-        if let Err(lack) = planner::check_departure(&observed, label) {
+        if let Err(shortfall) = planner::check_departure(&observed, label) {
             let label = label.clone();
-            return Err(CallRefusal::Quorum {
-                label,
-                shortfall: lack,
-            }
-            .into());
+            return Err(CallRefusal::Quorum { label, shortfall }.into());
         }
 
         let key = node.record.public_key;
@@ -356,14 +352,14 @@ impl OperatorHandler<'_> {
             return Err(CallRefusal::NoSuchNode { node }.into());
         };
         let key = &node.record.public_key;
-        let approves = approval == SeatApproval::Approved;
+        let is_approval = approval == SeatApproval::Approved;
 
         // An approval overrides neither a proof of equivocation nor a bar in a final record.
-        if approves && kernel.validator_conduct.equivocations().contains_key(key) {
+        if is_approval && kernel.validator_conduct.equivocations().contains_key(key) {
             let node = label.clone();
             return Err(CallRefusal::Equivocated { node }.into());
         }
-        if approves && access::is_expelled(kernel, key) {
+        if is_approval && access::is_expelled(kernel, key) {
             return Err(CallRefusal::Barred.into());
         }
 
@@ -373,20 +369,20 @@ impl OperatorHandler<'_> {
             return Err(CallRefusal::HasSeat { node }.into());
         }
 
-        let mut leaving = node.record.requested_departure;
-        if approves {
+        let mut requested_departure = node.record.requested_departure;
+        if is_approval {
             self.check_key_is_current(&node.record)?;
 
             // Approving a validator cancels its drain. Once the node has lost its seat, the drain
             // is instead undone by starting the node.
             if has_or_gets_seat {
-                leaving = None;
+                requested_departure = None;
             }
         }
 
         let record = NodeRecord {
             approval,
-            requested_departure: leaving,
+            requested_departure,
             ..node.record.clone()
         };
         self.cluster.kernel.nodes.put(record, self.out);

@@ -1,4 +1,5 @@
-//! Volumes of nodes: kept when a container is removed, without the key in the end, and removed at last.
+//! The volumes of nodes. A volume is kept when its container is removed. Later the node's key in it
+//! is destroyed, and finally the volume is removed too.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,8 @@ use bollard::{
 };
 
 use super::{
-    Inner, Life,
-    container::{Labels, NETWORK, NODE, STORE},
+    ContainerState, Inner,
+    container::{Labels, NETWORK_LABEL, NODE_LABEL, STORE_LABEL},
     create::data_mount,
     engine::EngineError,
     tokens::archive,
@@ -23,15 +24,21 @@ use super::{
 impl Inner {
     /// Returns the names of the volumes that this registry made for a node.
     pub(super) async fn own_volumes(&self, node: &NodeId) -> Result<Vec<String>, EngineError> {
-        let volumes = self.volumes(format!("{NODE}={node}")).await?;
-        let own = volumes.into_iter().filter(|volume| self.is_own(volume));
-        Ok(own.map(|volume| volume.name).collect())
+        let volumes = self.volumes(format!("{NODE_LABEL}={node}")).await?;
+        Ok(volumes
+            .into_iter()
+            .filter(|volume| self.is_own(volume))
+            .map(|volume| volume.name)
+            .collect())
     }
 
-    /// Returns the volume on which a node starts. After `adopt` that is one of an earlier store, which is never removed.
+    /// Returns the volume on which a node starts. After `registry adopt`, the volume is labelled
+    /// with an earlier store, and is never removed.
     pub(super) async fn volume_of(&self, node: &NodeId) -> Result<Option<String>, EngineError> {
-        let volumes = self.volumes(format!("{NODE}={node}")).await?.into_iter();
-        let best = volumes.max_by_key(|volume| (self.is_own(volume), volume.created_at.clone()));
+        let volumes = self.volumes(format!("{NODE_LABEL}={node}")).await?;
+        let best = volumes
+            .into_iter()
+            .max_by_key(|volume| (self.is_own(volume), volume.created_at.clone()));
         Ok(best.map(|volume| volume.name))
     }
 
@@ -41,15 +48,15 @@ impl Inner {
 
     /// Returns the nodes for which any registry of this network made a volume.
     pub(super) async fn nodes_with_volume(&self) -> Result<BTreeSet<NodeId>, EngineError> {
-        let volumes = self.volumes(NODE.to_owned()).await?;
+        let volumes = self.volumes(NODE_LABEL.to_owned()).await?;
         let node = |volume: &Volume| Labels::new(&volume.labels, &self.options.store_id).node();
         Ok(volumes.iter().filter_map(node).collect())
     }
 
-    /// Returns the nodes that have a volume, as instances of which nothing else is left.
-    pub(super) async fn found_volumes(&self) -> Result<Vec<ListedInstance>, EngineError> {
-        let nodes = self.nodes_with_volume().await?.into_iter();
-        let found = nodes.map(|node| ListedInstance {
+    /// Returns an instance for each node that has a volume, as if the node's container were gone.
+    pub(super) async fn volumes_as_instances(&self) -> Result<Vec<ListedInstance>, EngineError> {
+        let nodes = self.nodes_with_volume().await?;
+        let instances = nodes.into_iter().map(|node| ListedInstance {
             instance: Instance {
                 node,
                 spawn_attempt: 0,
@@ -63,24 +70,24 @@ impl Inner {
             created_by: InstanceOrigin::Registry,
             exit: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
-        Ok(found.collect())
+        Ok(instances.collect())
     }
 
     /// Returns the volumes that any registry of this network made and that have this label.
     async fn volumes(&self, label: String) -> Result<Vec<Volume>, EngineError> {
-        let network = format!("{NETWORK}={}", self.options.network);
+        let network = format!("{NETWORK_LABEL}={}", self.options.network);
         self.engine
-            .volumes(vec![network, STORE.to_owned(), label])
+            .volumes(vec![network, STORE_LABEL.to_owned(), label])
             .await
     }
 
     /// Kills the containers that this registry made for a node.
-    pub(super) async fn end_all(&self, node: &NodeId) -> Result<(), EngineError> {
+    pub(super) async fn kill_own_containers(&self, node: &NodeId) -> Result<(), EngineError> {
         let containers = self.containers(Some(node)).await?;
         let ours = containers
             .iter()
             .filter(|c| c.origin == InstanceOrigin::Registry);
-        for container in ours.filter(|c| c.life == Life::Runs) {
+        for container in ours.filter(|c| c.state == ContainerState::Running) {
             self.crash(&container.id).await?;
         }
         Ok(())
@@ -93,7 +100,7 @@ impl Inner {
             .iter()
             .filter(|c| c.origin == InstanceOrigin::Registry);
         for container in ours {
-            if container.life == Life::Runs {
+            if container.state == ContainerState::Running {
                 let instance = format!("container {}", container.name);
                 return Err(RuntimeFault::Running { instance });
             }
@@ -102,9 +109,12 @@ impl Inner {
         Ok(!self.own_volumes(node).await?.is_empty())
     }
 
-    /// Puts an empty file in the place of the key. The engine writes into a volume only through a container, which is
-    /// made for that and never started. Killed in between, it is removed with the volume.
-    pub(super) async fn empty_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
+    /// Overwrites a node's key with an empty file.
+    ///
+    /// The engine writes into a volume only through a container, so this creates a temporary
+    /// container that is never started. If the registry is killed meanwhile, that container is
+    /// removed later, with the volume.
+    pub(super) async fn overwrite_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         for volume in self.own_volumes(node).await? {
             let body = ContainerCreateBody {
                 image: Some(self.any_image().await?),
@@ -116,18 +126,21 @@ impl Inner {
                 ..ContainerCreateBody::default()
             };
             let any_name = None::<CreateContainerOptions>;
-            let made = self
+            let temporary = self
                 .engine
                 .call(|docker| async move { docker.create_container(any_name, body).await })
                 .await?;
-            let written = self.upload(&made.id, archive(KEY_FILE, b"")?).await;
-            self.discard(&made.id).await?;
+
+            // Remove the temporary container even if the upload fails.
+            let written = self.upload(&temporary.id, archive(KEY_FILE, b"")?).await;
+            self.discard(&temporary.id).await?;
             written?;
         }
         Ok(())
     }
 
-    /// Removes the volumes of a node, and what an interrupted [`Self::empty_key`] left.
+    /// Removes the volumes of a node, and any container that an interrupted [`Self::overwrite_key`]
+    /// left.
     pub(super) async fn remove_volumes(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         self.retire(node).await?;
         super::readers::remove(self, node).await?;

@@ -1,4 +1,5 @@
-//! The connection to the Docker engine: one client, a timeout on every call, errors that say what to do.
+//! The connection to the Docker engine: one client, a timeout on every call, errors that say what
+//! to do.
 
 use std::{
     collections::HashMap, error::Error as _, future::Future, io, os::unix::fs::MetadataExt,
@@ -17,13 +18,13 @@ use strum::IntoStaticStr;
 use tokio::time::timeout;
 
 /// Timeout of an ordinary call.
-pub(super) const CALL: Duration = Duration::from_secs(5);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of the client itself: above every timeout that is set here.
 const CLIENT_TIMEOUT_S: u64 = 60;
 /// Prefix of the address of a local engine.
-const UNIX: &str = "unix://";
+const UNIX_SCHEME: &str = "unix://";
 /// Prefix of the address of an engine that is reached through the program `ssh`.
-const SSH: &str = "ssh://";
+const SSH_SCHEME: &str = "ssh://";
 
 /// Why a call to the engine failed.
 #[derive(Debug, thiserror::Error, IntoStaticStr)]
@@ -126,7 +127,7 @@ pub(super) enum EngineError {
     Strange(Error),
 }
 
-/// Returns how a process gets access to the engine's socket, which belongs to this group.
+/// Returns advice on getting access to the engine's socket, which belongs to `group`.
 fn remedy(group: &Option<u32>) -> String {
     group.map_or_else(String::new, |gid| {
         format!(
@@ -136,7 +137,7 @@ fn remedy(group: &Option<u32>) -> String {
 }
 
 impl EngineError {
-    /// Whether the connection is broken.
+    /// Returns whether the connection is broken.
     fn is_disconnected(&self) -> bool {
         matches!(
             self,
@@ -144,24 +145,24 @@ impl EngineError {
         )
     }
 
-    /// Whether the container, image, network or volume does not exist.
+    /// Returns whether the container, image, network or volume does not exist.
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
     }
 
-    /// Whether a name is taken, or something is in use.
+    /// Returns whether a name is taken, or something is in use.
     pub(super) fn is_conflict(&self) -> bool {
         matches!(self, Self::Refused { status: 409, .. })
     }
 
-    /// Whether a port to be published is already in use.
+    /// Returns whether a port to be published is already in use.
     pub(super) fn is_port_taken(&self) -> bool {
         let taken = ["port is already allocated", "address already in use"];
         matches!(self, Self::Refused { message, .. } if taken.iter().any(|words| message.contains(words)))
     }
 
-    /// Whether the engine may be carrying out the call nevertheless.
-    pub(super) fn is_open(&self) -> bool {
+    /// Returns whether the call timed out, in which case the engine may still carry it out.
+    pub(super) fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::Silent { .. })
     }
 }
@@ -178,7 +179,7 @@ impl From<EngineError> for RuntimeFault {
 /// The engine, connected when needed: it may stop and restart at any time.
 pub(super) struct Engine {
     host: String,
-    /// Directory with the certificates for TLS.
+    /// Directory with the certificates for TLS, if TLS is used.
     certificates: Option<PathBuf>,
     client: Mutex<Option<Docker>>,
 }
@@ -198,55 +199,67 @@ impl Engine {
         if let Some(client) = self.client.lock().clone() {
             return Ok(client);
         }
+
         let client = self.connect().map_err(|e| self.explain(e))?;
-        let client = self.timed(CALL, client.negotiate_version()).await?;
+        let client = self
+            .with_timeout(CALL_TIMEOUT, client.negotiate_version())
+            .await?;
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
     fn connect(&self) -> Result<Docker, Error> {
-        let (host, timeout, version) = (&self.host, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION);
-        if host.starts_with(UNIX) {
+        let host = &self.host;
+        let timeout = CLIENT_TIMEOUT_S;
+        let version = API_DEFAULT_VERSION;
+
+        if host.starts_with(UNIX_SCHEME) {
             return Docker::connect_with_unix(host, timeout, version);
         }
-        if host.starts_with(SSH) {
+        if host.starts_with(SSH_SCHEME) {
             return Docker::connect_with_ssh(host, timeout, version, None);
         }
         let Some(directory) = &self.certificates else {
             return Docker::connect_with_http(host, timeout, version);
         };
-        // rustls chooses by itself only where one provider is linked. An error means that one is installed already.
+
+        // rustls picks a crypto provider by itself only if exactly one is linked. An error means
+        // that a provider is already installed.
         #[allow(
             deprecated,
             reason = "ring lacks post-quantum key exchange; see decision 21"
         )]
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let [key, own, authority] =
+
+        let [key, certificate, authority] =
             ["key.pem", "cert.pem", "ca.pem"].map(|name| directory.join(name));
-        Docker::connect_with_ssl(host, &key, &own, &authority, timeout, version)
+        Docker::connect_with_ssl(host, &key, &certificate, &authority, timeout, version)
     }
 
     /// Makes a call with the usual timeout.
-    pub(super) async fn call<T, F>(&self, ask: impl FnOnce(Docker) -> F) -> Result<T, EngineError>
+    pub(super) async fn call<T, F>(
+        &self,
+        request: impl FnOnce(Docker) -> F,
+    ) -> Result<T, EngineError>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.call_within(CALL, ask).await
+        self.call_within(CALL_TIMEOUT, request).await
     }
 
     /// Makes a call with a timeout of its own.
     pub(super) async fn call_within<T, F>(
         &self,
         limit: Duration,
-        ask: impl FnOnce(Docker) -> F,
+        request: impl FnOnce(Docker) -> F,
     ) -> Result<T, EngineError>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let client = self.client().await?;
-        let answer = self.timed(limit, ask(client)).await;
+        let answer = self.with_timeout(limit, request(client)).await;
         if answer.as_ref().is_err_and(EngineError::is_disconnected) {
-            // The engine may come back with another version.
+            // Drop the client, because the engine may come back with another API version.
             *self.client.lock() = None;
         }
         answer
@@ -284,7 +297,7 @@ impl Engine {
         }
     }
 
-    async fn timed<T>(
+    async fn with_timeout<T>(
         &self,
         limit: Duration,
         call: impl Future<Output = Result<T, Error>>,
@@ -324,9 +337,10 @@ impl Engine {
             Error::IOError { err } => Some((err.kind(), err.to_string())),
             other => return EngineError::Strange(other),
         };
+
         match cause {
             Some((io::ErrorKind::PermissionDenied, _)) => {
-                let path = host.strip_prefix(UNIX).unwrap_or(host);
+                let path = host.strip_prefix(UNIX_SCHEME).unwrap_or(host);
                 EngineError::NotPermitted {
                     path: path.to_owned(),
                     group: std::fs::metadata(path).ok().map(|socket| socket.gid()),

@@ -1,10 +1,11 @@
 //! Several Docker engines, each on a machine of its own.
 //!
-//! Every engine is followed as a single one is ([`DockerRuntime`]). This module decides which of them a call is for.
+//! Each engine has its own [`DockerRuntime`]. This module routes every call to the right engine.
 //!
-//! An engine that does not answer is a machine that is gone. Its containers keep the state in which they were seen last, so
-//! that no second one is started with the same key, and the silence of their nodes decides who is replaced. What is to be
-//! stopped there ends when the engine answers again, and data there is kept until then.
+//! If an engine does not answer, its machine counts as gone. Its containers keep their last known
+//! state, so that no second container is started with the same key; whether a node is replaced
+//! depends on whether the node itself falls silent. Requests to stop containers on that machine, or
+//! to delete data there, are deferred until the engine answers again.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
@@ -19,27 +20,27 @@ use tokio::{sync::mpsc, time::timeout};
 
 use super::{DockerOptions, DockerRuntime, readers};
 
-/// Timeout of a listing: all engines are listed before anything is planned, and a machine without power is noticed by
-/// its watcher only after some seconds.
+/// Timeout of a listing. It is short because planning waits for the listings of all engines, and a
+/// watcher takes some seconds to notice that its machine has lost power.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most containers of one machine that are to be stopped when it returns; further ones are stopped by the reconciler.
-const MAX_UNWANTED: usize = 4_096;
+/// The maximum number of stops that are deferred until a machine returns. The reconciler stops any
+/// further containers.
+const MAX_DEFERRED_STOPS: usize = 4_096;
 
 /// What is known of the containers of one engine.
 #[derive(Debug, Default)]
-struct Seen {
-    /// State at the last listing; before the first one, by the registry's store.
-    found: Vec<ListedInstance>,
-    /// Containers that were to be stopped while the engine did not answer.
-    unwanted: BTreeSet<String>,
-    /// Whether the last listing failed.
-    is_away: bool,
+struct KnownContainers {
+    /// The result of the last listing or, before the first, what the registry's store recorded.
+    last_listing: Vec<ListedInstance>,
+    /// The ids of the containers that were to be stopped while the engine did not answer.
+    deferred_stops: BTreeSet<String>,
+    has_last_listing_failed: bool,
 }
 
 struct MachineEngine {
     machine: Machine,
     runtime: DockerRuntime,
-    seen: Mutex<Seen>,
+    known_containers: Mutex<KnownContainers>,
 }
 
 /// Starts nodes as containers of several engines.
@@ -48,8 +49,8 @@ pub struct DockerEngines {
 }
 
 impl DockerEngines {
-    /// Returns a runtime that reports what happens through `changes`. Each of the options names a machine; `known` are the
-    /// containers on record. Must be called inside a tokio runtime.
+    /// Returns a runtime that reports what happens through `changes`. Each of the options names a
+    /// machine; `known` are the containers on record. Must be called inside a tokio runtime.
     pub fn new(
         options: Vec<DockerOptions>,
         known: &[ListedInstance],
@@ -64,17 +65,18 @@ impl DockerEngines {
                     options.host
                 );
             }
-            let is_here = |found: &&ListedInstance| {
-                let there = found.instance.machine.as_ref();
-                there.is_some_and(|there| there.name == machine.name)
+
+            let is_here = |listed: &&ListedInstance| {
+                let listed_machine = listed.instance.machine.as_ref();
+                listed_machine.is_some_and(|other| other.name == machine.name)
             };
-            let seen = Seen {
-                found: known.iter().filter(is_here).cloned().collect(),
-                ..Seen::default()
+            let known_containers = KnownContainers {
+                last_listing: known.iter().filter(is_here).cloned().collect(),
+                ..KnownContainers::default()
             };
             Some(MachineEngine {
                 runtime: DockerRuntime::new(options, changes.clone()),
-                seen: Mutex::new(seen),
+                known_containers: Mutex::new(known_containers),
                 machine,
             })
         });
@@ -83,42 +85,48 @@ impl DockerEngines {
         }
     }
 
-    /// Returns the engine of an instance.
-    fn of(&self, machine: Option<&Machine>) -> Option<&MachineEngine> {
-        let mut engines = self.engines.iter();
-        engines.find(|engine| Some(&engine.machine.name) == machine.map(|machine| &machine.name))
+    /// Returns the engine that runs on `machine`.
+    fn engine_on(&self, machine: Option<&Machine>) -> Option<&MachineEngine> {
+        self.engines
+            .iter()
+            .find(|engine| Some(&engine.machine.name) == machine.map(|machine| &machine.name))
     }
 
-    /// Returns the engines for a new node: by zone, the first one first, then those with the fewest nodes.
-    fn in_order(&self, zones: &[Zone]) -> Vec<&MachineEngine> {
+    /// Returns the engines in the order in which a new node tries them: by the position of their
+    /// zone in `zones`, and then those with the fewest running nodes first.
+    fn engines_by_preference(&self, zones: &[Zone]) -> Vec<&MachineEngine> {
         let mut engines: Vec<&MachineEngine> = self.engines.iter().collect();
         engines.sort_by_key(|engine| {
             let zone = engine.machine.zone.as_ref();
-            let place = zones.iter().position(|wanted| Some(wanted) == zone);
-            (place.unwrap_or(zones.len()), engine.running())
+            let zone_rank = zones.iter().position(|wanted| Some(wanted) == zone);
+            (zone_rank.unwrap_or(zones.len()), engine.running_count())
         });
         engines
     }
 
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
         let attempt = || Attempt::Start(spec.node.clone());
-        // Anywhere else the node would have neither its key nor its blocks.
+
+        // A node that has data must start on the machine with that data. Anywhere else it would
+        // have neither its key nor its blocks.
         let has_data = |engine: &&MachineEngine| match &spec.machine_with_node_data {
             Some(home) => engine.machine.name == home.name,
-            None => engine.has_seen(&spec.node),
+            None => engine.had_node_at_last_listing(&spec.node),
         };
         match (
             self.engines.iter().find(has_data),
             &spec.machine_with_node_data,
         ) {
-            (Some(engine), _) if engine.answers() => return engine.start(spec).await,
-            (Some(engine), _) => return Err(attempt().failed(away(&engine.machine))),
-            (None, Some(home)) => return Err(attempt().failed(away(home))),
+            (Some(engine), _) if engine.is_reachable() => return engine.start(spec).await,
+            (Some(engine), _) => return Err(attempt().failed(unreachable_machine(&engine.machine))),
+            (None, Some(home)) => return Err(attempt().failed(unreachable_machine(home))),
             (None, None) => {}
         }
+
+        // The node is new, so it can start on any machine.
         let mut fault = attempt().failed(RuntimeFault::NoMachine);
-        for engine in self.in_order(&spec.preferred_zones) {
-            if !engine.answers() {
+        for engine in self.engines_by_preference(&spec.preferred_zones) {
+            if !engine.is_reachable() {
                 continue;
             }
             match engine.runtime.spawn(spec).await {
@@ -137,139 +145,176 @@ impl DockerEngines {
 
     /// Finds an image, which must be the same on every machine that answers.
     async fn find_image(&self, name: &str) -> Result<String, RuntimeError> {
-        let mut found = None::<String>;
+        let mut common_id = None::<String>;
         for engine in &self.engines {
-            if !engine.answers() {
+            if !engine.is_reachable() {
                 continue;
             }
             let id = engine.runtime.find_release(name).await?;
-            if found.as_ref().is_some_and(|found| *found != id) {
-                let (name, machine) = (name.to_owned(), engine.machine.name.clone());
+            if common_id.as_ref().is_some_and(|common_id| *common_id != id) {
+                let name = name.to_owned();
+                let machine = engine.machine.name.clone();
                 let attempt = Attempt::Release { name: name.clone() };
                 return Err(attempt.failed(RuntimeFault::OtherImage { name, machine }));
             }
-            found = Some(id);
+            common_id = Some(id);
         }
-        found.ok_or_else(|| {
+
+        common_id.ok_or_else(|| {
             let name = name.to_owned();
             Attempt::Release { name }.failed(RuntimeFault::NoMachine)
         })
     }
 
+    /// Lists the instances of all engines, using the last listing of any engine that fails.
     async fn list_all(&self) -> Result<Vec<ListedInstance>, RuntimeError> {
         let listed = join_all(self.engines.iter().map(MachineEngine::list)).await;
         if listed.iter().all(Result::is_err) {
-            // Then the registry is more likely to be the one that is cut off.
+            // If every engine fails, it is more likely the registry that is cut off. Report the
+            // error.
             return listed
                 .into_iter()
                 .collect::<Result<Vec<_>, _>>()
                 .map(|all| all.concat());
         }
-        let found = self.engines.iter().zip(listed);
-        let found = found.flat_map(|(engine, listed)| {
-            listed.unwrap_or_else(|_| engine.seen.lock().found.clone())
-        });
-        Ok(found.collect())
+
+        let instances = self
+            .engines
+            .iter()
+            .zip(listed)
+            .flat_map(|(engine, listed)| {
+                listed.unwrap_or_else(|_| engine.known_containers.lock().last_listing.clone())
+            });
+        Ok(instances.collect())
     }
 
-    /// Does something to the data of a removed node, wherever it is. An engine that does not answer may have it, unless
-    /// another one does.
-    async fn change_data(&self, attempt: Attempt, node: &NodeId) -> Result<(), RuntimeError> {
-        let (mut is_done, mut missing) = (false, None);
+    /// Erases a removed node's data or destroys its key, as `attempt` says, on whichever machine
+    /// has the data. Fails if the data was not found and an engine that might have it does not
+    /// answer.
+    async fn erase_data_or_key(&self, attempt: Attempt, node: &NodeId) -> Result<(), RuntimeError> {
+        let mut is_done = false;
+        let mut unreachable_fault = None;
         for engine in &self.engines {
-            if !engine.answers() {
-                missing = Some(away(&engine.machine));
+            if !engine.is_reachable() {
+                unreachable_fault = Some(unreachable_machine(&engine.machine));
                 continue;
             }
+
             let inner = &engine.runtime.inner;
             let volumes = inner.own_volumes(node).await;
             let volumes = volumes.map_err(|error| attempt.failed(error))?;
             if volumes.is_empty() {
                 continue;
             }
-            // It ran on while its machine was cut off.
-            let ended = inner.end_all(node).await;
-            ended.map_err(|error| attempt.failed(error))?;
+
+            // The node may have kept running while its machine was cut off.
+            inner
+                .kill_own_containers(node)
+                .await
+                .map_err(|error| attempt.failed(error))?;
             match attempt {
                 Attempt::Erase(_) => engine.runtime.erase(node).await?,
                 _ => engine.runtime.destroy_key(node).await?,
             }
             is_done = true;
         }
-        match missing.filter(|_| !is_done) {
+
+        match unreachable_fault.filter(|_| !is_done) {
             Some(fault) => Err(attempt.failed(fault)),
             None => Ok(()),
         }
     }
 }
 
-fn away(machine: &Machine) -> RuntimeFault {
+fn unreachable_machine(machine: &Machine) -> RuntimeFault {
     RuntimeFault::MachineAway {
         machine: machine.name.clone(),
     }
 }
 
 impl MachineEngine {
-    /// Whether the engine answered when it was last asked.
-    fn answers(&self) -> bool {
-        !self.runtime.inner.is_broken.load(Ordering::Relaxed)
+    /// Returns whether the engine answered when it was last asked.
+    fn is_reachable(&self) -> bool {
+        !self
+            .runtime
+            .inner
+            .is_event_stream_broken
+            .load(Ordering::Relaxed)
     }
 
-    /// Whether a container or volume of the node was here at the last listing.
-    fn has_seen(&self, node: &NodeId) -> bool {
-        let seen = self.seen.lock();
-        seen.found.iter().any(|found| found.instance.node == *node)
+    /// Returns whether a container or volume of the node was here at the last listing.
+    fn had_node_at_last_listing(&self, node: &NodeId) -> bool {
+        let known = self.known_containers.lock();
+        known
+            .last_listing
+            .iter()
+            .any(|listed| listed.instance.node == *node)
     }
 
     /// Returns how many nodes run here.
-    fn running(&self) -> usize {
-        let seen = self.seen.lock();
-        seen.found
+    fn running_count(&self) -> usize {
+        let known = self.known_containers.lock();
+        known
+            .last_listing
             .iter()
-            .filter(|found| found.exit.is_none())
+            .filter(|listed| listed.exit.is_none())
             .count()
     }
 
-    /// Starts a node that has its data here. What was to be stopped while the engine did not answer ends first: it would be
-    /// taken for the node that is started now, and may run another release.
+    /// Starts a node that has its data on this machine.
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
-        let is_clear = self.seen.lock().unwanted.is_empty();
-        if !is_clear {
+        // Carry out deferred stops first, which a listing does. Otherwise an old container, which
+        // may run another release, would be mistaken for the node being started.
+        let has_deferred_stops = !self.known_containers.lock().deferred_stops.is_empty();
+        if has_deferred_stops {
             self.list().await?;
         }
         self.runtime.spawn(spec).await
     }
 
     /// Makes a call that is part of every listing, and so must not wait for a machine that is down.
-    async fn ask<T>(
+    async fn call_if_reachable<T>(
         &self,
         attempt: Attempt,
         call: BoxFuture<'_, Result<T, RuntimeError>>,
     ) -> Result<T, RuntimeError> {
-        if self.answers()
+        if self.is_reachable()
             && let Ok(answer) = timeout(LIST_TIMEOUT, call).await
         {
             return answer;
         }
-        Err(attempt.failed(away(&self.machine)))
+        Err(attempt.failed(unreachable_machine(&self.machine)))
     }
 
     /// Returns the nodes with data here; those of the last listing if the engine does not answer.
     async fn chain_data(&self) -> Vec<NodeId> {
-        let is_away = self.seen.lock().is_away;
-        if !is_away && let Ok(nodes) = self.ask(Attempt::List, self.runtime.chain_data()).await {
+        let is_away = self.known_containers.lock().has_last_listing_failed;
+        if !is_away
+            && let Ok(nodes) = self
+                .call_if_reachable(Attempt::List, self.runtime.chain_data())
+                .await
+        {
             return nodes;
         }
-        let seen = self.seen.lock();
-        seen.found
+
+        let known = self.known_containers.lock();
+        known
+            .last_listing
             .iter()
-            .map(|found| found.instance.node.clone())
+            .map(|listed| listed.instance.node.clone())
             .collect()
     }
 
+    /// Lists the instances on this machine, carries out deferred stops, and remembers the result.
     async fn list(&self) -> Result<Vec<ListedInstance>, RuntimeError> {
-        let listed = self.ask(Attempt::List, self.runtime.list()).await;
-        let was_away = std::mem::replace(&mut self.seen.lock().is_away, listed.is_err());
+        let listed = self
+            .call_if_reachable(Attempt::List, self.runtime.list())
+            .await;
+
+        let was_away = std::mem::replace(
+            &mut self.known_containers.lock().has_last_listing_failed,
+            listed.is_err(),
+        );
         let name = &self.machine.name;
         match &listed {
             Err(error) if !was_away => {
@@ -278,45 +323,60 @@ impl MachineEngine {
             Ok(_) if was_away => tracing::info!(machine = %name, "the machine {name} is back"),
             _ => {}
         }
-        let mut found = listed?;
-        for found in &mut found {
-            self.end_unwanted(found).await;
+
+        let mut instances = listed?;
+        for instance in &mut instances {
+            self.apply_deferred_stop(instance).await;
         }
-        let mut seen = self.seen.lock();
-        let is_here = |token: &String| {
-            found
+
+        let mut known = self.known_containers.lock();
+        let is_listed = |container_id: &String| {
+            instances
                 .iter()
-                .any(|one| one.instance.runtime_handle == *token)
+                .any(|listed| listed.instance.runtime_handle == *container_id)
         };
-        seen.unwanted.retain(is_here);
-        seen.found.clone_from(&found);
-        drop(seen);
-        Ok(found)
+        known.deferred_stops.retain(is_listed);
+        known.last_listing.clone_from(&instances);
+        drop(known);
+        Ok(instances)
     }
 
-    /// Ends a container that was to be stopped while the engine did not answer. Its node bears that as it bears the loss of
-    /// power.
-    async fn end_unwanted(&self, found: &mut ListedInstance) {
-        let token = &found.instance.runtime_handle;
-        if !self.seen.lock().unwanted.contains(token) {
+    /// Kills a container if it was to be stopped while the engine did not answer. The node
+    /// tolerates the kill as it tolerates a loss of power.
+    async fn apply_deferred_stop(&self, listed: &mut ListedInstance) {
+        let container_id = &listed.instance.runtime_handle;
+        if !self
+            .known_containers
+            .lock()
+            .deferred_stops
+            .contains(container_id)
+        {
             return;
         }
-        if found.exit.is_none() && self.runtime.inner.crash(token).await.is_err() {
+
+        // If the kill fails, the stop stays deferred and the next listing tries again.
+        if listed.exit.is_none() && self.runtime.inner.crash(container_id).await.is_err() {
             return;
         }
-        self.seen.lock().unwanted.remove(token);
-        found.exit = Some(InstanceExit::Clean);
+        self.known_containers
+            .lock()
+            .deferred_stops
+            .remove(container_id);
+        listed.exit = Some(InstanceExit::Clean);
     }
 
-    /// Leaves a container alone whose engine does not answer.
-    fn leave(&self, instance: &Instance) {
-        let (name, node) = (&self.machine.name, &instance.node);
+    /// Defers stopping a container until its engine answers again.
+    fn defer_stop(&self, instance: &Instance) {
+        let name = &self.machine.name;
+        let node = &instance.node;
         tracing::warn!(%node, machine = %name, "{name} is unreachable: {node} will be stopped when it is back");
-        let mut seen = self.seen.lock();
-        seen.found
-            .retain(|found| found.instance.runtime_handle != instance.runtime_handle);
-        if seen.unwanted.len() < MAX_UNWANTED {
-            seen.unwanted.insert(instance.runtime_handle.clone());
+
+        let mut known = self.known_containers.lock();
+        known
+            .last_listing
+            .retain(|listed| listed.instance.runtime_handle != instance.runtime_handle);
+        if known.deferred_stops.len() < MAX_DEFERRED_STOPS {
+            known.deferred_stops.insert(instance.runtime_handle.clone());
         }
     }
 }
@@ -329,7 +389,8 @@ impl Runtime for DockerEngines {
     fn capabilities(&self) -> RuntimeCapabilities {
         RuntimeCapabilities {
             starts_nodes: true,
-            // No compose file spans several machines.
+            // No Compose file spans several machines, so the registry must create these nodes
+            // itself.
             creates_genesis_nodes: true,
         }
     }
@@ -344,16 +405,18 @@ impl Runtime for DockerEngines {
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let present = self
+            let checks: Vec<_> = self
                 .engines
                 .iter()
-                .filter(|engine| !engine.seen.lock().is_away);
-            let checks: Vec<_> = present
-                .map(|engine| engine.ask(Attempt::Check, engine.runtime.check(release)))
+                .filter(|engine| !engine.known_containers.lock().has_last_listing_failed)
+                .map(|engine| {
+                    engine.call_if_reachable(Attempt::Check, engine.runtime.check(release))
+                })
                 .collect();
-            // A start tries every machine, so one is enough.
-            let any = join_all(checks).await.into_iter().reduce(Result::or);
-            any.unwrap_or_else(|| Err(Attempt::Check.failed(RuntimeFault::NoMachine)))
+
+            // A start tries every machine, so it is enough that one machine passes the check.
+            let best_result = join_all(checks).await.into_iter().reduce(Result::or);
+            best_result.unwrap_or_else(|| Err(Attempt::Check.failed(RuntimeFault::NoMachine)))
         }
         .boxed()
     }
@@ -369,7 +432,7 @@ impl Runtime for DockerEngines {
 
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
         async move {
-            let answering = self.engines.iter().filter(|engine| engine.answers());
+            let answering = self.engines.iter().filter(|engine| engine.is_reachable());
             let all = join_all(answering.map(|engine| engine.runtime.stale())).await;
             Ok(all.into_iter().flatten().flatten().collect())
         }
@@ -378,10 +441,11 @@ impl Runtime for DockerEngines {
 
     fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let (attempt, mut fault) = (Attempt::Read(spec.node.clone()), RuntimeFault::NoData);
+            let attempt = Attempt::Read(spec.node.clone());
+            let mut fault = RuntimeFault::NoData;
             for engine in &self.engines {
-                if !engine.answers() {
-                    fault = away(&engine.machine);
+                if !engine.is_reachable() {
+                    fault = unreachable_machine(&engine.machine);
                     continue;
                 }
                 match readers::volume(&engine.runtime.inner, &spec.node).await {
@@ -401,16 +465,17 @@ impl Runtime for DockerEngines {
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let Some(engine) = self.of(instance.machine.as_ref()) else {
+            let Some(engine) = self.engine_on(instance.machine.as_ref()) else {
                 return Ok(());
             };
-            if engine.answers() {
+            if engine.is_reachable() {
                 let stopped = engine.runtime.stop(instance).await;
-                if stopped.is_ok() || engine.answers() {
+                if stopped.is_ok() || engine.is_reachable() {
                     return stopped;
                 }
             }
-            engine.leave(instance);
+
+            engine.defer_stop(instance);
             Ok(())
         }
         .boxed()
@@ -418,7 +483,7 @@ impl Runtime for DockerEngines {
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            match self.of(instance.machine.as_ref()) {
+            match self.engine_on(instance.machine.as_ref()) {
                 Some(engine) => engine.runtime.kill(instance).await,
                 None => Ok(()),
             }
@@ -430,11 +495,13 @@ impl Runtime for DockerEngines {
         async move {
             let mut has_data = false;
             for engine in &self.engines {
-                has_data |= match engine.answers() {
-                    true => engine.runtime.remove(node).await?,
-                    // Perhaps: its data is looked for until the engine answers.
-                    false => true,
-                };
+                if engine.is_reachable() {
+                    has_data |= engine.runtime.remove(node).await?;
+                } else {
+                    // The data may be on this machine. Assume so, so that the registry keeps
+                    // looking for the data until the engine answers.
+                    has_data = true;
+                }
             }
             Ok(has_data)
         }
@@ -442,11 +509,12 @@ impl Runtime for DockerEngines {
     }
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.change_data(Attempt::DestroyKey(node.clone()), node)
+        self.erase_data_or_key(Attempt::DestroyKey(node.clone()), node)
             .boxed()
     }
 
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.change_data(Attempt::Erase(node.clone()), node).boxed()
+        self.erase_data_or_key(Attempt::Erase(node.clone()), node)
+            .boxed()
     }
 }

@@ -1,16 +1,20 @@
 //! The image of new containers.
 //!
-//! A name such as `axolotl-node:latest` may mean another image tomorrow. So the registry writes down the image that the
-//! name meant when this release of the registry ran first, and starts every node from that: a replacement runs what the
-//! others run. Another release of the registry, or another name, is a new decision of an operator.
+//! A name such as `axolotl-node:latest` may refer to another image tomorrow. The registry therefore
+//! records which image the name referred to when this release of the registry first ran, and starts
+//! every node from that image, so that a replacement runs the same code as the other nodes.
+//! Changing the registry's release or the image's name counts as the operator's decision to resolve
+//! the name again.
 
 use std::{io, os::unix::fs::MetadataExt, path::Path};
 
 use super::{Inner, engine::EngineError};
 
-/// The file: these lines, and then the image's id.
-fn head(name: &str) -> io::Result<String> {
-    // Size and time of its program identify a release: both come with the image of the registry.
+/// Returns the lines that precede the image's id in the image file: the image's name and a
+/// fingerprint of the registry's release.
+fn file_header(name: &str) -> io::Result<String> {
+    // The executable's size and modification time identify a release, because both come with the
+    // registry's own image.
     let program = std::fs::metadata("/proc/self/exe")?;
     Ok(format!("{name}\n{}-{}\n", program.len(), program.mtime()))
 }
@@ -18,39 +22,46 @@ fn head(name: &str) -> io::Result<String> {
 /// Returns the recorded image, if there is one for this name and release.
 fn recorded(file: &Path, name: &str) -> Option<String> {
     let text = std::fs::read_to_string(file).ok()?;
-    let id = text.strip_prefix(&head(name).ok()?)?;
+    let id = text.strip_prefix(&file_header(name).ok()?)?;
     Some(id.trim().to_owned())
 }
 
-/// Replaces the file. After a crash at any moment it is the old one or the new one.
+/// Replaces the image file atomically, so that a crash leaves either the old or the new content.
 fn record(file: &Path, name: &str, id: &str) -> io::Result<()> {
     let temporary = file.with_extension("new");
-    std::fs::write(&temporary, format!("{}{id}\n", head(name)?))?;
+    std::fs::write(&temporary, format!("{}{id}\n", file_header(name)?))?;
     std::fs::rename(temporary, file)
 }
 
-/// Whether a text has the form of an image's name or id: the engine takes it as a part of a path.
-fn is_image(name: &str) -> bool {
-    let fits = |b: u8| b.is_ascii_alphanumeric() || b"._-/:@".contains(&b);
-    !name.is_empty() && name.bytes().all(fits) && !name.contains("..")
+/// Returns whether `name` has the form of an image's name or id. This matters because the name
+/// becomes part of the path of a request to the engine.
+fn is_image_reference(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-/:@".contains(&b);
+    !name.is_empty() && name.bytes().all(is_allowed) && !name.contains("..")
 }
 
 impl Inner {
     /// Returns the id of an image that an operator names.
     pub(super) async fn find_image(&self, name: &str) -> Result<String, EngineError> {
-        match is_image(name) {
-            true => self.pinned.pin(&self.engine, name).await,
-            false => Err(EngineError::NoImage {
+        if !is_image_reference(name) {
+            return Err(EngineError::NoImage {
                 image: name.to_owned(),
-            }),
+            });
         }
+        self.pinned_images.pin(&self.engine, name).await
     }
 
-    /// Checks that there is an image for a release. Unlike [`Self::wanted_image`], it decides nothing.
+    /// Checks that there is an image for a release. Unlike [`Self::wanted_image`], this does not
+    /// choose the image that nodes run.
     pub(super) async fn check_image(&self, release: Option<&str>) -> Result<(), EngineError> {
         if let Some(release) = release {
-            return self.pinned.resolve(&self.engine, release).await.map(drop);
+            return self
+                .pinned_images
+                .resolve(&self.engine, release)
+                .await
+                .map(drop);
         }
+
         let name = &self.options.image;
         match recorded(&self.options.image_file, name) {
             Some(id) if self.engine.image(&id).await?.is_some() => Ok(()),
@@ -58,7 +69,8 @@ impl Inner {
         }
     }
 
-    /// Returns an image for a container that never starts. After an upgrade the configured one may be gone.
+    /// Returns an image for a container that never starts. After an upgrade the configured one may
+    /// be gone.
     pub(super) async fn any_image(&self) -> Result<String, EngineError> {
         for container in self.containers(None).await? {
             if self.engine.image(&container.image_id).await?.is_some() {
@@ -70,10 +82,13 @@ impl Inner {
 
     /// Returns the id of the image that nodes run. The first call decides it.
     pub(super) async fn wanted_image(&self) -> Result<String, EngineError> {
-        let (name, file) = (&self.options.image, &self.options.image_file);
-        let named = self.image_id(name).await;
+        let name = &self.options.image;
+        let file = &self.options.image_file;
+        let id_of_name = self.image_id(name).await;
+
+        // Keep to the recorded image as long as it exists, even if the name has moved on.
         if let Some(id) = recorded(file, name) {
-            if named.as_ref().is_ok_and(|named| *named == id) {
+            if id_of_name.as_ref().is_ok_and(|current| *current == id) {
                 return Ok(id);
             }
             match self.image_id(&id).await {
@@ -92,7 +107,8 @@ impl Inner {
                 Err(error) => return Err(error),
             }
         }
-        let id = named?;
+
+        let id = id_of_name?;
         match record(file, name, &id) {
             Ok(()) => tracing::info!("nodes are started from the image {name}, {id}"),
             Err(error) => tracing::warn!(

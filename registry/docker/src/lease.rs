@@ -1,7 +1,7 @@
 //! The registry's lease, in the labels of an empty volume.
 //!
-//! Labels are immutable, so each text gets a volume with the next number. The highest number counts; older volumes are
-//! removed afterwards.
+//! Labels are immutable, so each version of the lease gets a new volume with the next sequence
+//! number. The volume with the highest number is current, and older volumes are removed afterwards.
 
 use std::collections::HashMap;
 
@@ -9,14 +9,14 @@ use bollard::models::VolumeCreateRequest;
 
 use super::{
     DockerOptions,
-    container::NETWORK,
+    container::NETWORK_LABEL,
     engine::{Engine, EngineError},
 };
 
-/// Label with the text.
-const TEXT: &str = "org.axolotl.lease";
-/// Label with the number.
-const NUMBER: &str = "org.axolotl.lease-number";
+/// Label with the text of the lease.
+const TEXT_LABEL: &str = "org.axolotl.lease";
+/// Label with the sequence number of the lease.
+const NUMBER_LABEL: &str = "org.axolotl.lease-number";
 
 struct LeaseVolume {
     number: u64,
@@ -26,13 +26,18 @@ struct LeaseVolume {
 
 /// Returns the lease volumes of a network, oldest first.
 async fn list(engine: &Engine, network: &str) -> Result<Vec<LeaseVolume>, EngineError> {
-    let labels = vec![format!("{NETWORK}={network}"), NUMBER.to_owned()];
-    let volumes = engine.volumes(labels).await?.into_iter();
+    let labels = vec![
+        format!("{NETWORK_LABEL}={network}"),
+        NUMBER_LABEL.to_owned(),
+    ];
+    let volumes = engine.volumes(labels).await?;
+
     let mut leases: Vec<_> = volumes
+        .into_iter()
         .filter_map(|mut volume| {
             Some(LeaseVolume {
-                number: volume.labels.get(NUMBER)?.parse().ok()?,
-                text: volume.labels.remove(TEXT)?,
+                number: volume.labels.get(NUMBER_LABEL)?.parse().ok()?,
+                text: volume.labels.remove(TEXT_LABEL)?,
                 name: volume.name,
             })
         })
@@ -53,15 +58,18 @@ pub(super) async fn store(
     text: &str,
 ) -> Result<(), EngineError> {
     let network = &options.network;
-    let older = list(engine, network).await?;
-    let number = older.last().map_or(1, |last| last.number.saturating_add(1));
+    let old_leases = list(engine, network).await?;
+    let number = old_leases
+        .last()
+        .map_or(1, |last| last.number.saturating_add(1));
+
     let name = format!("axolotl_{}lease_{network}_{number}", options.name_prefix);
     let request = VolumeCreateRequest {
         name: Some(name.clone()),
         labels: Some(HashMap::from([
-            (NETWORK.to_owned(), network.clone()),
-            (NUMBER.to_owned(), number.to_string()),
-            (TEXT.to_owned(), text.to_owned()),
+            (NETWORK_LABEL.to_owned(), network.clone()),
+            (NUMBER_LABEL.to_owned(), number.to_string()),
+            (TEXT_LABEL.to_owned(), text.to_owned()),
         ])),
         ..VolumeCreateRequest::default()
     };
@@ -69,10 +77,11 @@ pub(super) async fn store(
         .call(|docker| async move { docker.create_volume(request).await })
         .await?;
     // For a name that is taken, the engine reports success and returns the existing volume.
-    if created.labels.get(TEXT).map(String::as_str) != Some(text) {
+    if created.labels.get(TEXT_LABEL).map(String::as_str) != Some(text) {
         return Err(EngineError::LeaseTaken { volume: name });
     }
-    for lease in older {
+
+    for lease in old_leases {
         if let Err(error) = engine.remove_volume(&lease.name).await {
             tracing::warn!(volume = lease.name, %error, "cannot remove an old lease");
         }

@@ -1,16 +1,18 @@
-//! Nodes as containers of a Docker engine.
+//! Runs nodes as containers of a Docker engine.
 //!
-//! Labels name the network and the node of a container or volume, and the store of the registry that made it.
-//! The registry keeps no other state about them: killed at any instruction, its next process finds containers
-//! and volumes by their labels, and uses or removes them. Containers that others made with the labels of the
-//! network (those of the compose file) are watched and started again, never removed; in an upgrade another container takes
-//! the place of such a one (`renew.rs`).
+//! The labels of a container or volume name its network, its node, and the store of the registry
+//! that created it. The registry keeps no other state about them, so it can be killed at any
+//! instruction: its next process finds them by their labels, and uses or removes them.
 //!
-//! The engine may stop, restart or hang: every call has a timeout, and the watcher connects again with
-//! back-off and then requests a listing of everything.
+//! *External* containers carry the network's labels but were created by something else, such as the
+//! Compose file. They are watched and restarted, but never removed, except that an upgrade replaces
+//! them with a copy that has the new image (`renew.rs`).
 //!
-//! Deviations: the state of a container does not show whether it crashed, so a container that ended while
-//! nobody watched counts as crashed and is started again.
+//! The engine may stop, restart or hang. Every call therefore has a timeout, and the watcher
+//! reconnects with back-off and then requests a full listing.
+//!
+//! Deviations: a container's state does not show whether it crashed, so a container that exited
+//! while the registry was not watching counts as crashed and is restarted.
 
 mod container;
 mod create;
@@ -55,16 +57,16 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-pub use container::NETWORK as NETWORK_LABEL;
-use container::{Container, Life, NETWORK, NODE, one_each};
+pub use container::NETWORK_LABEL;
+use container::{Container, ContainerState, NODE_LABEL, current_containers};
 use engine::{Engine, EngineError};
 pub use engines::DockerEngines;
-use lives::Lives;
+use lives::ExitTracker;
 use releases::PinnedImages;
 
 /// Seconds in which a node must end after SIGTERM.
 const TERM_TIMEOUT_S: i32 = 8;
-/// Timeout of a stop: the node's time and that of a call.
+/// Timeout of a stop: the node's grace period plus the timeout of an ordinary call.
 const STOP_TIMEOUT: Duration = Duration::from_secs(TERM_TIMEOUT_S as u64 + 5);
 /// Timeout of the start of a container.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,21 +76,24 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct DockerOptions {
     /// The engine's address, as in `DOCKER_HOST`.
     pub host: String,
-    /// Directory with the certificates for TLS, as in `DOCKER_CERT_PATH`; `None`: a `tcp://` engine is reached without.
+    /// Directory with the certificates for TLS, as in `DOCKER_CERT_PATH`. If `None`, a `tcp://`
+    /// engine is reached without TLS.
     pub certificates: Option<PathBuf>,
-    /// The engine's machine, where there are several engines: nodes are then reached at ports of the machine.
+    /// The engine's machine, where there are several engines: nodes are then reached at ports of
+    /// the machine.
     pub machine: Option<Machine>,
     /// Name of the network, and value of the label `org.axolotl.network`.
     pub network: String,
     /// Image of nodes.
     pub image: String,
-    /// File with the id of the image that nodes run. Those of upgrades are recorded beside it, with the extension `pinned`.
+    /// File with the id of the image that nodes run. The images of upgrades are recorded beside it,
+    /// in a file with the extension `pinned`.
     pub image_file: PathBuf,
     /// Derives the token of each node.
     pub tokens: TokenDerivationKey,
     /// Prefix of the names of containers, and of volumes after `axolotl_`.
     pub name_prefix: String,
-    /// Random name of the store: identifies what this registry made.
+    /// Random id of the registry's store, which marks the containers and volumes that it created.
     pub store_id: String,
     /// URL at which containers reach this registry.
     pub registry_url: String,
@@ -96,13 +101,13 @@ pub struct DockerOptions {
     pub p2p_port: u16,
     /// First host port for JSON-RPC.
     pub rpc_port: u16,
-    /// Memory of a container, in bytes.
+    /// Memory limit of a container, in bytes.
     pub memory: u64,
-    /// Most processors of a container.
+    /// CPU limit of a container.
     pub cpus: Option<f64>,
-    /// Further environment of nodes.
+    /// Additional environment variables of nodes.
     pub environment: Vec<(String, String)>,
-    /// Files that their settings name. Each container gets copies in its volume.
+    /// Files that the nodes' settings refer to. Each container gets copies in its volume.
     pub files: Vec<NodeFile>,
 }
 
@@ -112,20 +117,21 @@ impl DockerOptions {
     }
 }
 
+/// The state that the runtime shares with its watcher task.
 struct Inner {
     options: DockerOptions,
     engine: Engine,
-    pinned: PinnedImages,
-    lives: Mutex<Lives>,
-    /// Containers that got their tokens from this process.
-    served: Mutex<BTreeSet<String>>,
+    pinned_images: PinnedImages,
+    exit_tracker: Mutex<ExitTracker>,
+    /// The ids of the containers that got their tokens from this process.
+    containers_with_token: Mutex<BTreeSet<String>>,
     token_retries: Retries,
-    /// Held while containers are created: two at a time would choose the same ports.
-    making: tokio::sync::Mutex<()>,
-    /// Whether this process knows the image that nodes run.
-    knows_image: AtomicBool,
-    /// Whether the connection that reports events has broken and is not back.
-    is_broken: AtomicBool,
+    /// Held while a container is created, because concurrent creations would choose the same ports.
+    creation_lock: tokio::sync::Mutex<()>,
+    /// Whether this process has determined the image that nodes run.
+    has_chosen_image: AtomicBool,
+    /// Whether the watcher has lost its connection to the engine and has not reconnected yet.
+    is_event_stream_broken: AtomicBool,
 }
 
 /// Starts nodes as containers.
@@ -135,19 +141,21 @@ pub struct DockerRuntime {
 }
 
 impl DockerRuntime {
-    /// Returns a runtime that reports what happens through `changes`. Must be called inside a tokio runtime.
+    /// Returns a runtime that reports what happens through `changes`. Must be called inside a tokio
+    /// runtime.
     pub fn new(options: DockerOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
         let inner = Arc::new(Inner {
             engine: Engine::new(options.host.clone(), options.certificates.clone()),
-            pinned: PinnedImages::open(options.image_file.with_extension("pinned")),
+            pinned_images: PinnedImages::open(options.image_file.with_extension("pinned")),
             options,
-            lives: Mutex::default(),
-            served: Mutex::default(),
+            exit_tracker: Mutex::default(),
+            containers_with_token: Mutex::default(),
             token_retries: Retries::default(),
-            making: tokio::sync::Mutex::default(),
-            knows_image: AtomicBool::new(false),
-            is_broken: AtomicBool::new(false),
+            creation_lock: tokio::sync::Mutex::default(),
+            has_chosen_image: AtomicBool::new(false),
+            is_event_stream_broken: AtomicBool::new(false),
         });
+
         let watcher = tokio::spawn(watch::run(inner.clone(), changes));
         Self {
             inner,
@@ -159,10 +167,10 @@ impl DockerRuntime {
 impl Inner {
     /// Returns the containers of the network, or of one of its nodes.
     async fn containers(&self, node: Option<&NodeId>) -> Result<Vec<Container>, EngineError> {
-        let mut labels = vec![format!("{NETWORK}={}", self.options.network)];
+        let mut labels = vec![format!("{NETWORK_LABEL}={}", self.options.network)];
         labels.push(match node {
-            Some(node) => format!("{NODE}={node}"),
-            None => NODE.to_owned(),
+            Some(node) => format!("{NODE_LABEL}={node}"),
+            None => NODE_LABEL.to_owned(),
         });
         let options = ListContainersOptions {
             all: true,
@@ -173,36 +181,43 @@ impl Inner {
             .engine
             .call(|docker| async move { docker.list_containers(Some(options)).await })
             .await?;
-        let store = &self.options.store_id;
-        let read = listed.into_iter();
-        let read = read.filter_map(|c| Container::read(c, store));
-        let machine = self.options.machine.as_ref();
-        let mut containers: Vec<Container> = read.map(|c| c.on(machine)).collect();
+
+        let mut containers: Vec<Container> = listed
+            .into_iter()
+            .filter_map(|summary| Container::from_summary(summary, &self.options.store_id))
+            .map(|container| container.on_machine(self.options.machine.as_ref()))
+            .collect();
+
         for container in &mut containers {
-            // The engine's list is a moment behind its events: a container whose end was reported is
-            // listed as running for some milliseconds, and would not be started again.
-            let ended = self.lives.lock().end(&container.id).is_some();
-            if container.life == Life::Runs && ended && !self.runs(&container.id).await? {
-                container.life = Life::Ended;
+            // The engine's list lags behind its events. A container whose exit was reported is
+            // listed as running for some milliseconds, and so would not be restarted.
+            let has_exit_event = self.exit_tracker.lock().exit_of(&container.id).is_some();
+            if container.state == ContainerState::Running
+                && has_exit_event
+                && !self.is_running(&container.id).await?
+            {
+                container.state = ContainerState::Exited;
             }
         }
         Ok(containers)
     }
 
-    /// Returns the containers of a node that may just have been stopped. A stop can return before the engine's list or its
-    /// events show the exit.
+    /// Returns the containers of a node that may just have been stopped. Inspects those that are
+    /// listed as running, because a stop can return before the engine's list or its events show the
+    /// exit.
     async fn inspected_containers(&self, node: &NodeId) -> Result<Vec<Container>, EngineError> {
         let mut containers = self.containers(Some(node)).await?;
         for container in &mut containers {
-            if container.life == Life::Runs && !self.runs(&container.id).await? {
-                container.life = Life::Ended;
+            if container.state == ContainerState::Running && !self.is_running(&container.id).await?
+            {
+                container.state = ContainerState::Exited;
             }
         }
         Ok(containers)
     }
 
-    /// Whether a container runs, by its own state.
-    async fn runs(&self, id: &str) -> Result<bool, EngineError> {
+    /// Returns whether a container is running, by inspecting it rather than trusting the list.
+    async fn is_running(&self, id: &str) -> Result<bool, EngineError> {
         let name = id.to_owned();
         let inspected = self
             .engine
@@ -220,18 +235,27 @@ impl Inner {
     }
 
     async fn list(&self) -> Result<Vec<ListedInstance>, EngineError> {
-        let containers = one_each(self.containers(None).await?);
-        let mut volumes = self.found_volumes().await?;
-        volumes.retain(|found| containers.iter().all(|c| c.node != found.instance.node));
-        self.hand_tokens(&containers).await;
-        // Decided at the first start, not when a replacement is needed. Without an image the first spawn reports it.
-        if !self.knows_image.load(Ordering::Relaxed) && self.wanted_image().await.is_ok() {
-            self.knows_image.store(true, Ordering::Relaxed);
+        let containers = current_containers(self.containers(None).await?);
+
+        // List the nodes whose container is gone too, so that they are restarted on their volumes.
+        let mut volume_only_instances = self.volumes_as_instances().await?;
+        volume_only_instances
+            .retain(|listed| containers.iter().all(|c| c.node != listed.instance.node));
+
+        self.install_missing_tokens(&containers).await;
+
+        // Choose the nodes' image when the registry first starts, not when a replacement is needed.
+        // If the image is missing, the first spawn reports the error.
+        if !self.has_chosen_image.load(Ordering::Relaxed) && self.wanted_image().await.is_ok() {
+            self.has_chosen_image.store(true, Ordering::Relaxed);
         }
-        let lives = self.lives.lock();
-        let found = containers.iter().map(|c| c.found(lives.end(&c.id)));
-        // A node whose container is gone is started again on its volume.
-        Ok(found.chain(volumes).collect())
+
+        let exit_tracker = self.exit_tracker.lock();
+        Ok(containers
+            .iter()
+            .map(|c| c.listed_instance(exit_tracker.exit_of(&c.id)))
+            .chain(volume_only_instances)
+            .collect())
     }
 
     async fn start(&self, id: &str) -> Result<(), EngineError> {
@@ -261,9 +285,10 @@ impl Inner {
         )
     }
 
-    /// Kills a container, whose end then counts as a crash although somebody asked for it.
+    /// Kills a container, and has its exit count as a crash although the kill is deliberate.
     async fn crash(&self, id: &str) -> Result<(), EngineError> {
-        self.lives.lock().expect_crash(id);
+        self.exit_tracker.lock().expect_crash(id);
+
         let id = id.to_owned();
         let options = KillContainerOptions {
             signal: "SIGKILL".to_owned(),
@@ -272,16 +297,17 @@ impl Inner {
             .engine
             .call(|docker| async move { docker.kill_container(&id, Some(options)).await });
         match killed.await {
-            // It does not run any more.
+            // The container has already exited.
             Err(error) if error.is_conflict() => Ok(()),
             other => ignore_missing(other),
         }
     }
 
-    /// Removes a container that a new one replaces, without reporting that. If the new one fails to start, the old one is still on
-    /// record, and its removal would count as an operator's decision to retire the node.
+    /// Removes a container that is being replaced, without reporting the removal. If the
+    /// replacement fails to start, the old container is still on record, and a reported removal
+    /// would count as an operator's decision to retire the node.
     async fn supersede(&self, id: &str) -> Result<(), EngineError> {
-        self.lives.lock().supersede(id);
+        self.exit_tracker.lock().supersede(id);
         self.discard(id).await
     }
 
@@ -300,7 +326,7 @@ impl Inner {
     }
 }
 
-/// Accepts that a container or volume to be stopped or removed does not exist.
+/// Treats it as success if the container or volume to be stopped or removed does not exist.
 fn ignore_missing(result: Result<(), EngineError>) -> Result<(), EngineError> {
     match result {
         Err(error) if error.is_missing() => Ok(()),
@@ -345,13 +371,12 @@ impl Runtime for DockerRuntime {
         async move {
             let found = self.inner.check_image(release).await;
             found.map_err(|error| Attempt::Check.failed(error))?;
-            // The engine does not report free space. A single engine usually has the registry's volume on the same disk.
+
+            // The engine does not report free space. A single engine usually has the registry's
+            // volume on the same disk.
             let options = &self.inner.options;
-            match options
-                .image_file
-                .parent()
-                .filter(|_| options.machine.is_none())
-            {
+            let is_single_engine = options.machine.is_none();
+            match options.image_file.parent().filter(|_| is_single_engine) {
                 Some(dir) => {
                     disk::ensure_room(dir, 0).map_err(|fault| Attempt::Check.failed(fault))
                 }
@@ -375,10 +400,15 @@ impl Runtime for DockerRuntime {
         async move {
             let digest = self.inner.options.digest();
             let mut containers = self.inner.containers(None).await?;
-            containers.retain(|c| c.origin == InstanceOrigin::Registry && c.life == Life::Runs);
-            let stale = containers
-                .into_iter()
-                .filter(|c| c.settings.as_ref().is_some_and(|own| *own != digest));
+            containers.retain(|c| {
+                c.origin == InstanceOrigin::Registry && c.state == ContainerState::Running
+            });
+
+            let stale = containers.into_iter().filter(|c| {
+                c.settings_digest
+                    .as_ref()
+                    .is_some_and(|actual| *actual != digest)
+            });
             Ok(stale.map(|c| c.node).collect())
         }
         .boxed()
@@ -454,7 +484,7 @@ impl Runtime for DockerRuntime {
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let emptied = self.inner.empty_key(node).await;
+            let emptied = self.inner.overwrite_key(node).await;
             emptied.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()

@@ -1,9 +1,9 @@
-//! Derives from the engine's events how a container ended. Its state does not say: it shows 137 for
-//! all that was killed.
+//! Derives from the engine's events how a container ended. The container's state is not enough,
+//! because it shows exit code 137 for every kill, deliberate or not.
 //!
 //! | events | means |
 //! |---|---|
-//! | `die` alone, exit code 0 | it ended in order by itself: [`InstanceExit::Clean`] |
+//! | `die` alone, exit code 0 | orderly exit of its own accord: [`InstanceExit::Clean`] |
 //! | `die` alone | crash |
 //! | `kill` (a signal that ends a node), `die` | `docker kill` by somebody: [`InstanceExit::Clean`] |
 //! | `kill` 15, \[`kill` 9\], `die`, `stop` | `docker stop` by somebody: [`InstanceExit::Clean`] |
@@ -18,19 +18,19 @@ use std::{
 use axolotl_registry_core::instance::{CrashCause, InstanceExit};
 use axolotl_registry_runtime::crash_of;
 
-/// Most containers that are remembered; the first by id is forgotten for a new one.
+/// The maximum number of containers in each set or map. At the limit, the lowest id is forgotten.
 const MAX_REMEMBERED: usize = 4_096;
-/// A signal explains an end for this long: `docker stop` waits 10 s.
-const KILL_COUNTS: Duration = Duration::from_secs(30);
-/// Signals that end a node: interrupt, quit, abort, kill, user's, terminate.
-const ENDING: [&str; 7] = ["2", "3", "6", "9", "10", "12", "15"];
+/// An exit within this time after a signal counts as caused by it. `docker stop` waits 10 s.
+const SIGNAL_ATTRIBUTION_WINDOW: Duration = Duration::from_secs(30);
+/// The signals that end a node: SIGINT, SIGQUIT, SIGABRT, SIGKILL, SIGUSR1, SIGUSR2 and SIGTERM.
+const TERMINATING_SIGNALS: [&str; 7] = ["2", "3", "6", "9", "10", "12", "15"];
 
 /// Events that are subscribed to.
-pub(super) const ACTIONS: [&str; 6] = ["start", "kill", "oom", "die", "stop", "destroy"];
+pub(super) const SUBSCRIBED_ACTIONS: [&str; 6] = ["start", "kill", "oom", "die", "stop", "destroy"];
 
 /// Meaning of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Seen {
+pub(super) enum LifecycleEvent {
     Started,
     Signalled,
     Ended(InstanceExit),
@@ -39,89 +39,95 @@ pub(super) enum Seen {
 
 /// State of containers, derived from events in their order.
 #[derive(Debug, Default)]
-pub(super) struct Lives {
+pub(super) struct ExitTracker {
     /// When a signal that ends a node was sent, in nanoseconds since 1970.
-    killed: BTreeMap<String, i64>,
+    signalled_at_ns: BTreeMap<String, i64>,
     out_of_memory: BTreeSet<String>,
-    /// Containers that are killed so that it counts as a crash.
-    crashing: BTreeSet<String>,
+    /// Containers that the registry kills, and whose exit must count as a crash.
+    expected_crashes: BTreeSet<String>,
     /// Containers that the registry removes in order to recreate them.
     superseded: BTreeSet<String>,
-    ends: BTreeMap<String, InstanceExit>,
+    exits: BTreeMap<String, InstanceExit>,
 }
 
-impl Lives {
+impl ExitTracker {
     /// Returns how a container that does not run ended, if its end was observed.
-    pub(super) fn end(&self, id: &str) -> Option<&InstanceExit> {
-        self.ends.get(id)
+    pub(super) fn exit_of(&self, id: &str) -> Option<&InstanceExit> {
+        self.exits.get(id)
     }
 
     /// Lets the next end of a container count as a crash, although it is killed.
     pub(super) fn expect_crash(&mut self, id: &str) {
-        remember(&mut self.crashing, id);
+        remember(&mut self.expected_crashes, id);
     }
 
-    /// Suppresses the report of a container's removal. Unlike the other marks, this one outlasts a `start`, whose event may be late.
+    /// Suppresses the report of a container's removal. Unlike the other marks, this one outlasts a
+    /// `start`, whose event may be late.
     pub(super) fn supersede(&mut self, id: &str) {
         remember(&mut self.superseded, id);
     }
 
     /// Handles an event of a container.
-    pub(super) fn take(
+    pub(super) fn on_event(
         &mut self,
         id: &str,
         action: &str,
         attributes: &HashMap<String, String>,
-        at: i64,
-    ) -> Option<Seen> {
+        time_ns: i64,
+    ) -> Option<LifecycleEvent> {
         let attribute = |name: &str| attributes.get(name).map(String::as_str);
         match action {
             "start" => {
                 self.forget(id);
-                Some(Seen::Started)
+                Some(LifecycleEvent::Started)
             }
             "kill" => {
-                if attribute("signal").is_some_and(|signal| !ENDING.contains(&signal)) {
+                if attribute("signal").is_some_and(|signal| !TERMINATING_SIGNALS.contains(&signal))
+                {
                     return None;
                 }
-                bound(&mut self.killed, id);
-                self.killed.insert(id.to_owned(), at);
-                Some(Seen::Signalled)
+                make_room(&mut self.signalled_at_ns, id);
+                self.signalled_at_ns.insert(id.to_owned(), time_ns);
+                Some(LifecycleEvent::Signalled)
             }
             "oom" => {
                 remember(&mut self.out_of_memory, id);
                 None
             }
             "die" => {
-                let recent = KILL_COUNTS.as_nanos() as i64;
-                let killed = self.killed.remove(id);
-                let deliberate = killed.is_some_and(|then| at.saturating_sub(then) <= recent)
-                    && !self.crashing.remove(id);
+                let window_ns = SIGNAL_ATTRIBUTION_WINDOW.as_nanos() as i64;
+                let was_signalled = self
+                    .signalled_at_ns
+                    .remove(id)
+                    .is_some_and(|signalled_at| time_ns.saturating_sub(signalled_at) <= window_ns);
+                let is_deliberate = was_signalled && !self.expected_crashes.remove(id);
+
                 let exit = match attribute("exitCode") {
                     Some("0") => InstanceExit::Clean,
-                    _ if deliberate => InstanceExit::Clean,
+                    _ if is_deliberate => InstanceExit::Clean,
                     _ if self.out_of_memory.remove(id) => {
                         InstanceExit::Crash(CrashCause::OutOfMemory)
                     }
-                    code => InstanceExit::Crash(describe(code)),
+                    code => InstanceExit::Crash(crash_cause(code)),
                 };
-                bound(&mut self.ends, id);
-                self.ends.insert(id.to_owned(), exit.clone());
-                Some(Seen::Ended(exit))
+
+                make_room(&mut self.exits, id);
+                self.exits.insert(id.to_owned(), exit.clone());
+                Some(LifecycleEvent::Ended(exit))
             }
             "destroy" => {
                 self.forget(id);
-                (!self.superseded.remove(id)).then_some(Seen::Removed)
+                (!self.superseded.remove(id)).then_some(LifecycleEvent::Removed)
             }
             _ => None,
         }
     }
 
     fn forget(&mut self, id: &str) {
-        self.killed.remove(id);
-        self.crashing.remove(id);
+        self.signalled_at_ns.remove(id);
+        self.expected_crashes.remove(id);
         self.out_of_memory.remove(id);
-        self.ends.remove(id);
+        self.exits.remove(id);
     }
 }
 
@@ -134,13 +140,15 @@ fn remember(set: &mut BTreeSet<String>, id: &str) {
 }
 
 /// Makes room for `id`, unless it is in the map already.
-fn bound<T>(map: &mut BTreeMap<String, T>, id: &str) {
+fn make_room<T>(map: &mut BTreeMap<String, T>, id: &str) {
     if !map.contains_key(id) && map.len() >= MAX_REMEMBERED {
         map.pop_first();
     }
 }
 
-fn describe(code: Option<&str>) -> CrashCause {
+/// Returns the cause of a crash with this exit code. Docker reports a signal as 128 plus its
+/// number.
+fn crash_cause(code: Option<&str>) -> CrashCause {
     match code.and_then(|code| code.parse::<u8>().ok()) {
         Some(code @ 129..=192) => CrashCause::Signal {
             signal: i32::from(code) - 128,
@@ -157,31 +165,31 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
 
     /// What the events of one container tell; each is (seconds, action, signal or exit code).
-    fn tell(events: &[(i64, &str, &str)]) -> Vec<Seen> {
-        let mut lives = Lives::default();
-        let tell = |(at, action, value): &(i64, &str, &str)| {
+    fn interpret(events: &[(i64, &str, &str)]) -> Vec<LifecycleEvent> {
+        let mut tracker = ExitTracker::default();
+        let interpret = |(at, action, value): &(i64, &str, &str)| {
             let name = if *action == "kill" {
                 "signal"
             } else {
                 "exitCode"
             };
             let attributes = HashMap::from([(name.to_owned(), (*value).to_owned())]);
-            lives.take("c", action, &attributes, at * SECOND)
+            tracker.on_event("c", action, &attributes, at * SECOND)
         };
-        events.iter().filter_map(tell).collect()
+        events.iter().filter_map(interpret).collect()
     }
 
-    fn signal(signal: i32) -> Seen {
-        Seen::Ended(InstanceExit::Crash(CrashCause::Signal { signal }))
+    fn signal(signal: i32) -> LifecycleEvent {
+        LifecycleEvent::Ended(InstanceExit::Crash(CrashCause::Signal { signal }))
     }
 
-    fn exit_code(status: i32) -> Seen {
-        Seen::Ended(InstanceExit::Crash(CrashCause::ExitCode { status }))
+    fn exit_code(status: i32) -> LifecycleEvent {
+        LifecycleEvent::Ended(InstanceExit::Crash(CrashCause::ExitCode { status }))
     }
 
     #[test]
     fn crash_stop_and_kill_are_distinguished() {
-        use Seen::{Ended, Removed, Signalled, Started};
+        use LifecycleEvent::{Ended, Removed, Signalled, Started};
         let clean = Ended(InstanceExit::Clean);
         let cases = [
             (vec![(1, "die", "137")], vec![signal(9)]),
@@ -232,65 +240,68 @@ mod tests {
             (vec![(1, "pause", ""), (2, "unpause", "")], vec![]),
         ];
         for (events, change) in cases {
-            assert_eq!(tell(&events), change, "{events:?}");
+            assert_eq!(interpret(&events), change, "{events:?}");
         }
     }
 
     #[test]
-    fn a_container_that_is_killed_to_see_the_network_heal_has_crashed() {
-        let mut lives = Lives::default();
+    fn a_kill_counts_as_a_crash_only_if_a_crash_is_expected() {
+        let mut tracker = ExitTracker::default();
         let attributes = |name: &str, value: &str| HashMap::from([(name.into(), value.into())]);
         for crashes in [true, false] {
             if crashes {
-                lives.expect_crash("a");
+                tracker.expect_crash("a");
             }
-            lives.take("a", "kill", &attributes("signal", "9"), 1);
-            let seen = lives.take("a", "die", &attributes("exitCode", "137"), 2);
+            tracker.on_event("a", "kill", &attributes("signal", "9"), 1);
+            let seen = tracker.on_event("a", "die", &attributes("exitCode", "137"), 2);
             let expected = match crashes {
                 true => InstanceExit::Crash(CrashCause::Signal { signal: 9 }),
                 false => InstanceExit::Clean,
             };
-            assert_eq!(seen, Some(Seen::Ended(expected)));
-            lives.take("a", "start", &HashMap::new(), 3);
+            assert_eq!(seen, Some(LifecycleEvent::Ended(expected)));
+            tracker.on_event("a", "start", &HashMap::new(), 3);
         }
     }
 
     #[test]
     fn the_removal_of_a_superseded_container_is_not_reported() {
-        let mut lives = Lives::default();
+        let mut tracker = ExitTracker::default();
         let none = HashMap::new();
-        lives.supersede("old");
+        tracker.supersede("old");
         for late in ["start", "die"] {
-            assert!(lives.take("old", late, &none, 0).is_some(), "{late}");
+            assert!(tracker.on_event("old", late, &none, 0).is_some(), "{late}");
         }
-        assert_eq!(lives.take("new", "destroy", &none, 1), Some(Seen::Removed));
-        assert_eq!(lives.take("old", "destroy", &none, 1), None);
-        assert!(lives.superseded.is_empty() && lives.ends.is_empty());
+        assert_eq!(
+            tracker.on_event("new", "destroy", &none, 1),
+            Some(LifecycleEvent::Removed)
+        );
+        assert_eq!(tracker.on_event("old", "destroy", &none, 1), None);
+        assert!(tracker.superseded.is_empty() && tracker.exits.is_empty());
     }
 
     #[test]
     fn an_end_is_remembered_until_the_next_start() {
-        let mut lives = Lives::default();
+        let mut tracker = ExitTracker::default();
         let none = HashMap::new();
         let code = HashMap::from([("exitCode".to_owned(), "3".to_owned())]);
-        lives.take("c", "die", &code, 0);
+        tracker.on_event("c", "die", &code, 0);
         let crash = InstanceExit::Crash(CrashCause::ExitCode { status: 3 });
-        assert_eq!(lives.end("c"), Some(&crash));
-        lives.take("c", "start", &none, 1);
-        assert_eq!(lives.end("c"), None);
+        assert_eq!(tracker.exit_of("c"), Some(&crash));
+        tracker.on_event("c", "start", &none, 1);
+        assert_eq!(tracker.exit_of("c"), None);
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let mut lives = Lives::default();
+    fn the_number_of_tracked_containers_is_bounded() {
+        let mut tracker = ExitTracker::default();
         let none = HashMap::new();
         for i in 0..2 * MAX_REMEMBERED {
             for action in ["kill", "oom", "die", "kill", "oom"] {
-                lives.take(&format!("{i}"), action, &none, 0);
+                tracker.on_event(&format!("{i}"), action, &none, 0);
             }
         }
-        assert_eq!(lives.killed.len(), MAX_REMEMBERED);
-        assert_eq!(lives.out_of_memory.len(), MAX_REMEMBERED);
-        assert_eq!(lives.ends.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.signalled_at_ns.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.out_of_memory.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.exits.len(), MAX_REMEMBERED);
     }
 }

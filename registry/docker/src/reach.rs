@@ -1,5 +1,5 @@
-//! How others reach the node in a container: by the container's name on the network of a single engine, or, where there are
-//! several engines, at ports of its machine.
+//! How others reach the node in a container: by the container's name on the network of a single
+//! engine, or, where there are several engines, at ports of its machine.
 
 use std::collections::BTreeSet;
 
@@ -12,33 +12,33 @@ const P2P_PORT: u16 = 50_051;
 
 /// Ports of a machine that belong to one container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ports {
+pub(super) struct HostPorts {
     pub(super) p2p: u16,
     pub(super) rpc: u16,
-    /// Port of status and metrics, which other machines need.
+    /// Port of status and metrics. It is published only if there are several machines.
     pub(super) http: Option<u16>,
 }
 
-impl Ports {
+impl HostPorts {
     /// Returns the ports, libp2p first and JSON-RPC second.
     pub(super) fn all(self) -> Vec<u16> {
         let all = [Some(self.p2p), Some(self.rpc), self.http];
         all.into_iter().flatten().collect()
     }
 
-    /// Chooses the first ports that are not taken, from those of the options on.
+    /// Chooses the first ports that are not taken, counting up from the first ports in `options`.
     pub(super) fn choose(options: &DockerOptions, taken: &BTreeSet<u16>) -> Option<Self> {
         let mut taken = taken.clone();
-        let mut next = |start: u16| {
+        let mut take_free_port = |start: u16| {
             let port = (start..=u16::MAX).find(|port| !taken.contains(port))?;
             taken.insert(port);
             Some(port)
         };
         Some(Self {
-            p2p: next(options.p2p_port)?,
-            rpc: next(options.rpc_port)?,
+            p2p: take_free_port(options.p2p_port)?,
+            rpc: take_free_port(options.rpc_port)?,
             http: match options.machine {
-                Some(_) => Some(next(options.rpc_port)?),
+                Some(_) => Some(take_free_port(options.rpc_port)?),
                 None => None,
             },
         })
@@ -46,18 +46,18 @@ impl Ports {
 }
 
 /// The settings by which a container's node is reached.
-pub(super) struct Reach {
+pub(super) struct NetworkSettings {
     /// Environment of the node.
     pub(super) environment: Vec<(&'static str, String)>,
-    /// Ports inside of the container, each with that of the machine.
-    pub(super) published: Vec<(u16, u16)>,
+    /// The published ports, as pairs of container port and host port.
+    pub(super) port_mappings: Vec<(u16, u16)>,
     /// Address of the machine at which the ports are published.
-    pub(super) address: &'static str,
+    pub(super) host_ip: &'static str,
 }
 
-impl Reach {
+impl NetworkSettings {
     /// Returns the settings of a container with this name.
-    pub(super) fn of(machine: Option<&Machine>, name: &str, ports: Ports) -> Self {
+    pub(super) fn of(machine: Option<&Machine>, name: &str, ports: HostPorts) -> Self {
         let Some(machine) = machine else {
             return Self {
                 environment: vec![
@@ -65,11 +65,12 @@ impl Reach {
                     ("RPC_PORT", RPC_PORT.to_string()),
                     ("ADVERTISE_ADDR", name.to_owned()),
                 ],
-                published: vec![(P2P_PORT, ports.p2p), (RPC_PORT, ports.rpc)],
-                address: "127.0.0.1",
+                port_mappings: vec![(P2P_PORT, ports.p2p), (RPC_PORT, ports.rpc)],
+                host_ip: "127.0.0.1",
             };
         };
-        // A node advertises the ports that it listens on: they are the same inside and outside.
+
+        // A node advertises the ports that it listens on, so container and host ports must match.
         let mut environment = vec![
             ("PORT", ports.p2p.to_string()),
             ("RPC_PORT", ports.rpc.to_string()),
@@ -78,10 +79,11 @@ impl Reach {
         environment.extend(ports.http.map(|port| ("HTTP_PORT", port.to_string())));
         let zone = machine.zone.as_ref();
         environment.extend(zone.map(|zone| ("ZONE", zone.to_string())));
+
         Self {
             environment,
-            published: ports.all().into_iter().map(|port| (port, port)).collect(),
-            address: "0.0.0.0",
+            port_mappings: ports.all().into_iter().map(|port| (port, port)).collect(),
+            host_ip: "0.0.0.0",
         }
     }
 }
@@ -91,19 +93,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_has_the_ports_on_which_the_node_listens() {
+    fn on_a_machine_host_ports_equal_container_ports() {
         let machine = Machine {
             name: "10.0.0.1".to_owned(),
             zone: "eu-1".parse().ok(),
         };
-        let ports = Ports {
+        let ports = HostPorts {
             p2p: 50_054,
             rpc: 8_550,
             http: Some(8_551),
         };
-        let reach = Reach::of(Some(&machine), "node5", ports);
+        let reach = NetworkSettings::of(Some(&machine), "node5", ports);
         assert_eq!(
-            reach.published,
+            reach.port_mappings,
             [50_054, 8_550, 8_551].map(|port| (port, port))
         );
         for (name, value) in [

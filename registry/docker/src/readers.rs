@@ -1,4 +1,5 @@
-//! Readers of the volumes of stopped nodes. Their containers have no node's label, and the engine removes them when they exit.
+//! Readers: temporary containers that mount the volume of a stopped node read-only. They have no
+//! node label, and the engine removes them when they exit.
 
 use std::collections::HashMap;
 
@@ -11,56 +12,62 @@ use bollard::{
 
 use super::{
     Inner,
-    container::NETWORK,
+    container::NETWORK_LABEL,
     create::{DATA_DIR, USER_ID, data_mount},
     engine::EngineError,
     ignore_missing,
 };
 
 /// Returns the name of the container that reads the volume of a node.
-fn name(inner: &Inner, node: &NodeId) -> String {
+fn reader_name(inner: &Inner, node: &NodeId) -> String {
     format!("{}-{node}-reader", inner.options.network)
 }
 
-/// Returns the volume with a node's data: the registry's, or that of a container of the Compose file.
+/// Returns the volume with a node's data: either a volume that a registry created, or the volume of
+/// the node's container from the Compose file.
 pub(super) async fn volume(inner: &Inner, node: &NodeId) -> Result<Option<String>, EngineError> {
     if let Some(volume) = inner.volume_of(node).await? {
         return Ok(Some(volume));
     }
+
     let newest = inner
         .containers(Some(node))
         .await?
         .into_iter()
-        .max_by_key(|container| container.created);
+        .max_by_key(|container| container.created_at_s);
     let Some(id) = newest.map(|container| container.id) else {
         return Ok(None);
     };
+
     let inspect = |docker: bollard::Docker| async move {
         docker
             .inspect_container(&id, None::<InspectContainerOptions>)
             .await
     };
     let mounts = inner.engine.call(inspect).await?.mounts.unwrap_or_default();
-    let data = mounts
+    let data_mount = mounts
         .into_iter()
         .find(|mount| mount.destination.as_deref() == Some(DATA_DIR));
-    Ok(data.and_then(|mount| mount.name))
+    Ok(data_mount.and_then(|mount| mount.name))
 }
 
 /// Starts the reader of a node's volume, unless it runs.
 pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
-    let (options, name) = (&inner.options, name(inner, &spec.node));
-    if inner.runs(&name).await? {
+    let options = &inner.options;
+    let name = reader_name(inner, &spec.node);
+    if inner.is_running(&name).await? {
         return Ok(());
     }
     remove(inner, &spec.node).await?;
+
     let volume = volume(inner, &spec.node)
         .await?
         .ok_or(RuntimeFault::NoData)?;
     let image = match &spec.release {
-        Some(release) => inner.pinned.resolve(&inner.engine, release).await?,
+        Some(release) => inner.pinned_images.resolve(&inner.engine, release).await?,
         None => inner.wanted_image().await?,
     };
+
     let environment = spec.environment(&options.registry_url);
     let memory = i64::try_from(options.memory).unwrap_or(i64::MAX);
     let body = ContainerCreateBody {
@@ -73,7 +80,7 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
                 .into(),
         ),
         labels: Some(HashMap::from([(
-            NETWORK.to_owned(),
+            NETWORK_LABEL.to_owned(),
             options.network.clone(),
         )])),
         healthcheck: Some(HealthConfig {
@@ -96,15 +103,17 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
         }),
         ..ContainerCreateBody::default()
     };
-    let named = CreateContainerOptions {
+
+    let create_options = CreateContainerOptions {
         name: Some(name),
         ..CreateContainerOptions::default()
     };
-    let create =
-        |docker: bollard::Docker| async move { docker.create_container(Some(named), body).await };
+    let create = |docker: bollard::Docker| async move {
+        docker.create_container(Some(create_options), body).await
+    };
     match inner.engine.call(create).await {
-        Ok(made) => Ok(inner.start(&made.id).await?),
-        // The last one is still being removed; the next call starts this one.
+        Ok(created) => Ok(inner.start(&created.id).await?),
+        // The previous reader is still being removed. The next call will start the new reader.
         Err(error) if error.is_conflict() => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -112,7 +121,7 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
 
 /// Removes the reader of a node's volume, running or not.
 pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), EngineError> {
-    let name = name(inner, node);
+    let name = reader_name(inner, node);
     let options = RemoveContainerOptions {
         force: true,
         ..RemoveContainerOptions::default()
@@ -121,7 +130,7 @@ pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), EngineErr
         docker.remove_container(&name, Some(options)).await
     };
     match inner.engine.call(remove).await {
-        // The engine is removing it already.
+        // The engine is already removing the reader.
         Err(error) if error.is_conflict() => Ok(()),
         removed => ignore_missing(removed),
     }

@@ -1,8 +1,9 @@
 //! Finds the image of an upgrade after it was rebuilt.
 //!
-//! An upgrade pins an image id, which `docker rmi` deletes, as does a mere rebuild under the containerd image store. So the
-//! tags and build time of each pinned image are recorded while it exists. Afterwards one of those tags stands in for it,
-//! unless that is an older build.
+//! An upgrade pins an image id, which `docker rmi` deletes, as does a mere rebuild under the
+//! containerd image store. So the tags and build time of each pinned image are recorded while it
+//! exists. Once the image is gone, the image that one of those tags refers to is used instead,
+//! unless it is an older build.
 
 use std::{fs, io, path::PathBuf};
 
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::engine::{Engine, EngineError};
 
-/// Images on record; the least recently used is forgotten. At most three are in use at a time.
+/// The maximum number of images on record. The least recently used is forgotten first. At most
+/// three are in use at a time.
 const MAX_RECORDS: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,7 +25,7 @@ struct PinnedImage {
     tags: Vec<String>,
     /// Build time, microseconds since 1970.
     built: i64,
-    /// The stand-in that was logged last.
+    /// The id of the substitute image that was last logged.
     #[serde(skip)]
     substitute: Option<String>,
 }
@@ -34,13 +36,14 @@ pub(super) struct PinnedImages {
     records: Mutex<Vec<PinnedImage>>,
 }
 
-fn built(image: &ImageInspect) -> i64 {
+/// Returns when an image was built, in microseconds since 1970, or 0 if that is unknown.
+fn built_at_us(image: &ImageInspect) -> i64 {
     let created = image.created.as_deref().unwrap_or_default();
     created.parse().map_or(0, Timestamp::as_microsecond)
 }
 
 impl PinnedImages {
-    /// Reads the records. Lost ones are written again as long as their images exist.
+    /// Reads the records. Lost records are written again on use, as long as their images exist.
     pub(super) fn open(file: PathBuf) -> Self {
         let bytes = fs::read(&file).unwrap_or_default();
         let records = Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default());
@@ -56,12 +59,15 @@ impl PinnedImages {
         Ok(self.record(image, name))
     }
 
-    /// Returns the id of the image to run for a pinned one.
+    /// Returns the id of the image to run for the pinned image `id`: the image itself if it exists,
+    /// or else a rebuild under one of its tags.
     pub(super) async fn resolve(&self, engine: &Engine, id: &str) -> Result<String, EngineError> {
         let known = self.touch(id);
         if let Some(image) = engine.image(id).await? {
             return Ok(known.map_or_else(|| self.record(image, id), |known| known.id));
         }
+
+        // The pinned image is gone. Look for a build that is at least as new under one of its tags.
         let Some(known) = known else {
             return Err(EngineError::ReleaseGone {
                 image: id.to_owned(),
@@ -72,9 +78,9 @@ impl PinnedImages {
         };
         for tag in known.tags {
             match engine.image(&tag).await? {
-                Some(image) if built(&image) >= known.built => {
+                Some(image) if built_at_us(&image) >= known.built => {
                     let substitute = image.id.unwrap_or_default();
-                    self.announce(id, &tag, &substitute);
+                    self.log_substitution(id, &tag, &substitute);
                     return Ok(substitute);
                 }
                 Some(_) => error = EngineError::OlderImage { tag },
@@ -94,15 +100,16 @@ impl PinnedImages {
 
     /// Records an image that was found under `name`; returns its id.
     fn record(&self, image: ImageInspect, name: &str) -> String {
-        let built = built(&image);
-        let (id, mut tags) = (
-            image.id.unwrap_or_default(),
-            image.repo_tags.unwrap_or_default(),
-        );
-        // Its other tags, such as `latest`, may move on to releases that nobody selected.
+        let built = built_at_us(&image);
+        let id = image.id.unwrap_or_default();
+        let mut tags = image.repo_tags.unwrap_or_default();
+
+        // If the image was named by a tag, keep only that tag. The others, such as `latest`, may
+        // move on to releases that nobody selected.
         if tags.iter().any(|tag| tag == name) {
             tags = vec![name.to_owned()];
         }
+
         let mut records = self.records.lock();
         records.retain(|record| record.id != id);
         records.insert(
@@ -115,6 +122,7 @@ impl PinnedImages {
             },
         );
         records.truncate(MAX_RECORDS);
+
         let written = serde_json::to_vec(&*records)
             .map_err(io::Error::from)
             .and_then(|bytes| write_atomic(&self.file, &bytes).map_err(io::Error::other));
@@ -125,7 +133,7 @@ impl PinnedImages {
     }
 
     /// Logs a substitution once.
-    fn announce(&self, id: &str, tag: &str, substitute: &str) {
+    fn log_substitution(&self, id: &str, tag: &str, substitute: &str) {
         if let Some(record) = self
             .records
             .lock()

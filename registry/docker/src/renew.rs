@@ -1,8 +1,9 @@
-//! Another image for containers that others made, such as those of a compose file.
+//! Changes the image of an external container, such as one that a Compose file created.
 //!
-//! A container keeps its image for ever. So another one takes its place, with the same name, labels, ports, networks,
-//! volumes and settings, except for those that came with the old image. The old one is renamed, and removed when the new one
-//! has started. Interrupted at any instruction, the next start of the node finishes or repeats it.
+//! A container's image cannot be changed, so a new container replaces it. The replacement has the
+//! same name, labels, ports, networks, volumes and settings, except for those that came with the
+//! old image. The old container is renamed, and is removed once the replacement has started. If
+//! this is interrupted at any point, the node's next start finishes or repeats it.
 
 use std::collections::HashMap;
 
@@ -16,50 +17,59 @@ use bollard::{
 
 use super::{
     Inner,
-    container::{Container, ORIGINAL},
+    container::{Container, ORIGINAL_IMAGE_LABEL},
     engine::EngineError,
 };
 
-/// Ending of the name of a container whose place another one takes.
-const OLD: &str = ".old";
+/// The suffix of the name of a container that is being replaced.
+const REPLACED_SUFFIX: &str = ".old";
 
 impl Inner {
-    /// Returns the id of the container with which a node is started that others made: the given one, or one in its place
-    /// with the image of this release. Without a release that is the image that the others chose.
+    /// Returns the id of the container to start for a node with an external container: `external`
+    /// itself, or a replacement with the image of `release`. Without a release, the image is the
+    /// one that the external container originally had.
     pub(super) async fn renew(
         &self,
-        all: &[Container],
-        given: &Container,
+        node_containers: &[Container],
+        external: &Container,
         release: Option<&str>,
     ) -> Result<String, EngineError> {
-        let wanted = match (release, &given.original) {
-            // A container starts without its image.
-            (Some(release), _) if release == given.image_id => given.image_id.clone(),
-            (Some(release), _) => self.pinned.resolve(&self.engine, release).await?,
-            (None, Some(original)) if *original != given.image_id => {
+        let wanted_image = match (release, &external.original_image) {
+            // Do not look the image up: an existing container can start even if its image is gone.
+            (Some(release), _) if release == external.image_id => external.image_id.clone(),
+            (Some(release), _) => self.pinned_images.resolve(&self.engine, release).await?,
+            (None, Some(original)) if *original != external.image_id => {
                 match self.engine.image(original).await? {
                     Some(_) => original.clone(),
                     None => self.wanted_image().await?,
                 }
             }
-            (None, _) => given.image_id.clone(),
+            (None, _) => external.image_id.clone(),
         };
-        let name = given.name.strip_suffix(OLD).unwrap_or(&given.name);
-        let is_left = |other: &&Container| {
-            let is_ours = other.original.is_some() || other.name.ends_with(OLD);
-            other.id != given.id && is_ours
+
+        // Remove the containers that an interrupted replacement left behind.
+        let is_leftover = |other: &&Container| {
+            let is_from_replacement =
+                other.original_image.is_some() || other.name.ends_with(REPLACED_SUFFIX);
+            other.id != external.id && is_from_replacement
         };
-        for left in all.iter().filter(is_left) {
-            self.supersede(&left.id).await?;
+        for leftover in node_containers.iter().filter(is_leftover) {
+            self.supersede(&leftover.id).await?;
         }
-        if wanted == given.image_id {
-            if given.name != name {
-                self.rename(&given.id, name.to_owned()).await?;
+
+        let name = external
+            .name
+            .strip_suffix(REPLACED_SUFFIX)
+            .unwrap_or(&external.name);
+        if wanted_image == external.image_id {
+            if external.name != name {
+                self.rename(&external.id, name.to_owned()).await?;
             }
-            return Ok(given.id.clone());
+            return Ok(external.id.clone());
         }
-        let id = given.id.clone();
-        let made = self
+
+        let id = external.id.clone();
+        let inspected = self
             .engine
             .call(|docker| async move {
                 docker
@@ -68,14 +78,22 @@ impl Inner {
             })
             .await?;
         // If the old image is gone, all settings count as the container's own.
-        let image = self
+        let old_image = self
             .engine
-            .image(&given.image_id)
+            .image(&external.image_id)
             .await?
             .unwrap_or_default();
-        let body = in_place_of(made, &image.config.unwrap_or_default(), given, &wanted);
-        if given.name == name {
-            self.rename(&given.id, format!("{name}{OLD}")).await?;
+        let body = replacement_config(
+            inspected,
+            &old_image.config.unwrap_or_default(),
+            external,
+            &wanted_image,
+        );
+
+        // Free the name for the replacement, unless an interrupted attempt has done so already.
+        if external.name == name {
+            self.rename(&external.id, format!("{name}{REPLACED_SUFFIX}"))
+                .await?;
         }
         let options = CreateContainerOptions {
             name: Some(name.to_owned()),
@@ -89,7 +107,8 @@ impl Inner {
     }
 
     async fn rename(&self, id: &str, name: String) -> Result<(), EngineError> {
-        let (id, options) = (id.to_owned(), RenameContainerOptions { name });
+        let id = id.to_owned();
+        let options = RenameContainerOptions { name };
         self.engine
             .call(|docker| async move { docker.rename_container(&id, options).await })
             .await
@@ -97,28 +116,37 @@ impl Inner {
 }
 
 /// Returns a setting of a container, unless it came with the image.
-fn own<T: PartialEq>(setting: Option<T>, of_image: Option<&T>) -> Option<T> {
+fn unless_inherited<T: PartialEq>(setting: Option<T>, of_image: Option<&T>) -> Option<T> {
     setting.filter(|setting| Some(setting) != of_image)
 }
 
-/// Returns the container that takes the place of another one, with this image.
-fn in_place_of(
-    made: ContainerInspectResponse,
-    old: &ImageConfig,
-    given: &Container,
+/// Returns the configuration of the container that replaces `external` and runs `image`.
+fn replacement_config(
+    inspected: ContainerInspectResponse,
+    old_image: &ImageConfig,
+    external: &Container,
     image: &str,
 ) -> ContainerCreateBody {
-    let config = made.config.unwrap_or_default();
-    let is_generated = |name: &str| !name.is_empty() && given.id.starts_with(name);
+    let config = inspected.config.unwrap_or_default();
+    // The engine generates a host name and an alias from the container's id. They are not copied.
+    let is_generated = |name: &str| !name.is_empty() && external.id.starts_with(name);
+
     let mut labels = config.labels.unwrap_or_default();
-    let of_image = old.labels.clone().unwrap_or_default();
-    labels.retain(|name, value| of_image.get(name) != Some(value));
-    let original = given.original.as_ref().unwrap_or(&given.image_id);
-    labels.insert(ORIGINAL.to_owned(), original.clone());
-    let of_image = old.env.clone().unwrap_or_default();
+    let image_labels = old_image.labels.clone().unwrap_or_default();
+    labels.retain(|name, value| image_labels.get(name) != Some(value));
+    let original = external
+        .original_image
+        .as_ref()
+        .unwrap_or(&external.image_id);
+    labels.insert(ORIGINAL_IMAGE_LABEL.to_owned(), original.clone());
+
+    let image_environment = old_image.env.clone().unwrap_or_default();
     let mut environment = config.env.unwrap_or_default();
-    environment.retain(|line| !of_image.contains(line));
-    let networks = made.network_settings.and_then(|settings| settings.networks);
+    environment.retain(|line| !image_environment.contains(line));
+
+    let networks = inspected
+        .network_settings
+        .and_then(|settings| settings.networks);
     let endpoint = |(name, settings): (String, EndpointSettings)| {
         let mut aliases = settings.aliases.unwrap_or_default();
         aliases.retain(|alias| !is_generated(alias));
@@ -133,25 +161,26 @@ fn in_place_of(
     };
     let networks: HashMap<String, EndpointSettings> =
         networks.into_iter().flatten().map(endpoint).collect();
+
     ContainerCreateBody {
         image: Some(image.to_owned()),
         hostname: config.hostname.filter(|name| !is_generated(name)),
         domainname: config.domainname,
-        user: own(config.user, old.user.as_ref()),
+        user: unless_inherited(config.user, old_image.user.as_ref()),
         exposed_ports: config.exposed_ports,
         tty: config.tty,
         open_stdin: config.open_stdin,
         env: Some(environment),
-        cmd: own(config.cmd, old.cmd.as_ref()),
-        entrypoint: own(config.entrypoint, old.entrypoint.as_ref()),
-        healthcheck: own(config.healthcheck, old.healthcheck.as_ref()),
-        working_dir: own(config.working_dir, old.working_dir.as_ref()),
-        stop_signal: own(config.stop_signal, old.stop_signal.as_ref()),
+        cmd: unless_inherited(config.cmd, old_image.cmd.as_ref()),
+        entrypoint: unless_inherited(config.entrypoint, old_image.entrypoint.as_ref()),
+        healthcheck: unless_inherited(config.healthcheck, old_image.healthcheck.as_ref()),
+        working_dir: unless_inherited(config.working_dir, old_image.working_dir.as_ref()),
+        stop_signal: unless_inherited(config.stop_signal, old_image.stop_signal.as_ref()),
         stop_timeout: config.stop_timeout,
         labels: Some(labels),
-        host_config: Some(with_volumes(
-            made.host_config.unwrap_or_default(),
-            made.mounts.unwrap_or_default(),
+        host_config: Some(with_anonymous_volumes(
+            inspected.host_config.unwrap_or_default(),
+            inspected.mounts.unwrap_or_default(),
         )),
         networking_config: Some(NetworkingConfig {
             endpoints_config: Some(networks),
@@ -160,15 +189,26 @@ fn in_place_of(
     }
 }
 
-/// Adds the volumes without a name: the engine would make new ones, and the data would seem lost.
-fn with_volumes(host: HostConfig, mounted: Vec<MountPoint>) -> HostConfig {
-    let binds = host.binds.iter().flatten();
-    let binds = binds.filter_map(|bind| bind.split(':').nth(1).map(str::to_owned));
-    let mounts = host.mounts.iter().flatten();
-    let mut named: Vec<String> = mounts.filter_map(|mount| mount.target.clone()).collect();
-    named.extend(binds);
-    let others = mounted.into_iter().filter_map(|point| {
-        let target = point.destination.filter(|target| !named.contains(target))?;
+/// Adds the old container's anonymous volumes to `host`. Otherwise the engine would create empty
+/// ones, and the data would seem lost.
+fn with_anonymous_volumes(host: HostConfig, mounted: Vec<MountPoint>) -> HostConfig {
+    let bind_targets = host
+        .binds
+        .iter()
+        .flatten()
+        .filter_map(|bind| bind.split(':').nth(1).map(str::to_owned));
+    let mut configured_targets: Vec<String> = host
+        .mounts
+        .iter()
+        .flatten()
+        .filter_map(|mount| mount.target.clone())
+        .collect();
+    configured_targets.extend(bind_targets);
+
+    let anonymous_volumes = mounted.into_iter().filter_map(|point| {
+        let target = point
+            .destination
+            .filter(|target| !configured_targets.contains(target))?;
         Some(Mount {
             typ: Some(MountType::VOLUME),
             source: Some(point.name?),
@@ -176,9 +216,9 @@ fn with_volumes(host: HostConfig, mounted: Vec<MountPoint>) -> HostConfig {
             ..Mount::default()
         })
     });
-    let others: Vec<Mount> = others.collect();
+
     let mut mounts = host.mounts.unwrap_or_default();
-    mounts.extend(others);
+    mounts.extend(anonymous_volumes);
     HostConfig {
         mounts: Some(mounts),
         ..host
@@ -201,7 +241,7 @@ mod tests {
             ..MountPoint::default()
         };
         let mounted = vec![point("chain_node1", "/data"), point("f00d", "/more")];
-        let mounts = with_volumes(host, mounted).mounts.unwrap();
+        let mounts = with_anonymous_volumes(host, mounted).mounts.unwrap();
         let shown: Vec<_> = mounts
             .iter()
             .map(|mount| (mount.source.as_deref(), mount.target.as_deref()))

@@ -16,48 +16,54 @@ use tokio::{
 };
 
 use super::{
-    Inner, Life,
-    container::{Labels, NETWORK, NODE},
+    ContainerState, Inner,
+    container::{Labels, NETWORK_LABEL, NODE_LABEL},
     engine::EngineError,
-    lives::{ACTIONS, Seen},
+    lives::{LifecycleEvent, SUBSCRIBED_ACTIONS},
 };
 use axolotl_common::registry_api::RuntimeInfo;
 
-/// Back-off before the engine is tried again: doubles from the first to the last.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LAST_PAUSE: Duration = Duration::from_secs(5);
-/// Delay between subscribing to events and listing all containers: what happened before the engine took the
-/// subscription is in the list, what happens after comes as an event.
-const SETTLED: Duration = Duration::from_millis(250);
-/// Interval at which the engine is probed: a hanging one closes no connection.
-const PROBE: Duration = Duration::from_secs(10);
+/// The back-off before reconnecting to the engine starts here, and doubles up to the maximum.
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Delay between subscribing to events and listing all containers: what happened before the engine
+/// took the subscription is in the list, what happens after comes as an event.
+const RELIST_DELAY: Duration = Duration::from_millis(250);
+/// Interval at which the engine is probed, because an engine that hangs closes no connection.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a break, events are requested again from this many nanoseconds before it: they may arrive late.
-const OVERLAP: i64 = 5_000_000_000;
-/// Most events that are remembered.
-const MAX_TAKEN: usize = 4_096;
+/// After a reconnection, events are requested from this long before the newest handled event,
+/// because events may arrive late.
+const REPLAY_OVERLAP_NS: i64 = 5_000_000_000;
+/// The maximum number of events that are remembered in order to detect duplicates.
+const MAX_RECENT_EVENTS: usize = 4_096;
 
 /// Reports changes until nobody listens.
 pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
     let mut watcher = Watcher {
         inner,
         changes: changes.clone(),
-        first: 0,
-        last: 0,
-        taken: Taken::default(),
-        pause: FIRST_PAUSE,
+        first_event_ns: 0,
+        newest_event_ns: 0,
+        recent_events: RecentEvents::default(),
+        backoff: MIN_BACKOFF,
     };
+
     let follow = async {
         loop {
             let error = watcher.follow().await;
-            watcher.inner.is_broken.store(true, Ordering::Relaxed);
-            let pause = watcher.pause;
+            watcher
+                .inner
+                .is_event_stream_broken
+                .store(true, Ordering::Relaxed);
+            let pause = watcher.backoff;
             tracing::debug!(%error, "retrying the Docker engine in {pause:?}");
             sleep(pause).await;
-            watcher.pause = LAST_PAUSE.min(pause * 2);
+            watcher.backoff = MAX_BACKOFF.min(pause * 2);
         }
     };
+
     tokio::select! {
         () = changes.closed() => {}
         () = follow => {}
@@ -67,94 +73,102 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>)
 struct Watcher {
     inner: Arc<Inner>,
     changes: mpsc::Sender<RuntimeChange>,
-    /// Time of the first event that was handled, in nanoseconds since 1970. Earlier events are ignored: they
-    /// may belong to another chain under the same names.
-    first: i64,
-    /// Time of the newest event.
-    last: i64,
-    taken: Taken,
-    pause: Duration,
+    /// Time of the first event that was handled, in nanoseconds since 1970. Earlier events are
+    /// ignored: they may belong to another chain under the same names.
+    first_event_ns: i64,
+    /// Time of the newest event that was handled, or 0 if no past events are to be requested.
+    newest_event_ns: i64,
+    recent_events: RecentEvents,
+    backoff: Duration,
 }
 
-/// Events that were taken in recently: after a break of the connection they come again. Those of containers
-/// that end at the same moment come in any order, so that the time alone does not identify them.
+/// The recently handled events, as (time, container id, action). The engine sends them again after
+/// a reconnection. A timestamp alone cannot tell which events are new, because the events of
+/// containers that exit at the same moment arrive in any order.
 #[derive(Debug, Default)]
-struct Taken(BTreeSet<(i64, String, String)>);
+struct RecentEvents(BTreeSet<(i64, String, String)>);
 
-impl Taken {
-    /// Whether an event is new; remembers it.
-    fn is_new(&mut self, at: i64, id: &str, action: &str) -> bool {
-        let new = self.0.insert((at, id.to_owned(), action.to_owned()));
-        let newest = self.0.last().map_or(at, |(at, ..)| *at);
-        let outdated = |(at, ..): &(i64, String, String)| newest.saturating_sub(*at) > 2 * OVERLAP;
-        while self.0.len() > MAX_TAKEN || self.0.first().is_some_and(outdated) {
+impl RecentEvents {
+    /// Remembers an event, and returns whether it is new.
+    fn is_new(&mut self, time_ns: i64, id: &str, action: &str) -> bool {
+        let is_new = self.0.insert((time_ns, id.to_owned(), action.to_owned()));
+
+        let newest_ns = self.0.last().map_or(time_ns, |(event_ns, ..)| *event_ns);
+        let is_outdated = |(event_ns, ..): &(i64, String, String)| {
+            newest_ns.saturating_sub(*event_ns) > 2 * REPLAY_OVERLAP_NS
+        };
+        while self.0.len() > MAX_RECENT_EVENTS || self.0.first().is_some_and(is_outdated) {
             self.0.pop_first();
         }
-        new
+
+        is_new
     }
 }
 
-/// Returns the time from which events are requested again after a break, given the first and the newest that
-/// were handled.
-fn missed_since(first: i64, last: i64) -> Option<i64> {
-    (last > 0).then(|| first.max(last - OVERLAP))
+/// Returns the time from which to request events after a reconnection, given the times of the first
+/// and the newest event that were handled.
+fn missed_since(first_event_ns: i64, newest_event_ns: i64) -> Option<i64> {
+    (newest_event_ns > 0).then(|| first_event_ns.max(newest_event_ns - REPLAY_OVERLAP_NS))
 }
 
 impl Watcher {
     /// Follows one connection until it breaks.
     async fn follow(&mut self) -> EngineError {
-        match self.follow_one().await {
+        match self.stream_events().await {
             Ok(()) => EngineError::EventsClosed,
             Err(error) => error,
         }
     }
 
-    async fn follow_one(&mut self) -> Result<(), EngineError> {
+    async fn stream_events(&mut self) -> Result<(), EngineError> {
         self.probe().await?;
         let client = self.inner.engine.client().await?;
+
         let filters = [
             ("type", vec!["container".to_owned()]),
             (
                 "label",
                 vec![
-                    format!("{NETWORK}={}", self.inner.options.network),
-                    NODE.to_owned(),
+                    format!("{NETWORK_LABEL}={}", self.inner.options.network),
+                    NODE_LABEL.to_owned(),
                 ],
             ),
-            ("event", ACTIONS.map(str::to_owned).into()),
+            ("event", SUBSCRIBED_ACTIONS.map(str::to_owned).into()),
         ];
         let options = EventsOptions {
             // After a short break of the connection the engine still has the missed events.
-            since: missed_since(self.first, self.last).map(|since| {
-                let (s, ns) = (since / 1_000_000_000, since % 1_000_000_000);
-                format!("{s}.{ns:09}")
+            since: missed_since(self.first_event_ns, self.newest_event_ns).map(|since| {
+                let seconds = since / 1_000_000_000;
+                let nanos = since % 1_000_000_000;
+                format!("{seconds}.{nanos:09}")
             }),
             filters: Some(filters.map(|(k, v)| (k.to_owned(), v)).into()),
             ..EventsOptions::default()
         };
+
         let mut events = pin!(client.events(Some(options)));
-        let mut settled = pin!(sleep(SETTLED));
-        let mut looked = false;
-        let mut probe = interval_at(Instant::now() + PROBE, PROBE);
+        let mut relist_timer = pin!(sleep(RELIST_DELAY));
+        let mut has_requested_listing = false;
+        let mut probe = interval_at(Instant::now() + PROBE_INTERVAL, PROBE_INTERVAL);
         loop {
             tokio::select! {
                 event = events.next() => match event {
-                    Some(Ok(event)) => self.take(event).await,
+                    Some(Ok(event)) => self.on_event(event).await,
                     Some(Err(error)) => {
                         // An event that cannot be read must not be requested again and again.
                         let error = self.inner.engine.explain(error);
                         if matches!(error, EngineError::Strange(_)) {
-                            self.last = 0;
+                            self.newest_event_ns = 0;
                         }
                         return Err(error);
                     }
                     None => return Ok(()),
                 },
-                () = &mut settled, if !looked => {
-                    looked = true;
-                    self.pause = FIRST_PAUSE;
-                    self.inner.is_broken.store(false, Ordering::Relaxed);
-                    self.tell(RuntimeChange::Relist).await;
+                () = &mut relist_timer, if !has_requested_listing => {
+                    has_requested_listing = true;
+                    self.backoff = MIN_BACKOFF;
+                    self.inner.is_event_stream_broken.store(false, Ordering::Relaxed);
+                    self.report(RuntimeChange::Relist).await;
                 }
                 _ = probe.tick() => self.probe().await?,
             }
@@ -169,35 +183,42 @@ impl Watcher {
             .map(drop)
     }
 
-    async fn tell(&self, change: RuntimeChange) {
-        // The receiver is gone when the registry is ending.
+    async fn report(&self, change: RuntimeChange) {
+        // Sending fails only when the registry is shutting down.
         let _ = self.changes.send(change).await;
     }
 
-    async fn take(&mut self, event: EventMessage) {
-        let (at, actor) = (
-            event.time_nano.unwrap_or(0),
-            event.actor.unwrap_or_default(),
-        );
+    /// Reports the change that an event of the engine means, unless the event is a duplicate.
+    async fn on_event(&mut self, event: EventMessage) {
+        let time_ns = event.time_nano.unwrap_or(0);
+        let actor = event.actor.unwrap_or_default();
         let attributes = actor.attributes.unwrap_or_default();
         let labels = Labels::new(&attributes, &self.inner.options.store_id);
         let (Some(id), Some(action), Some(node)) = (actor.id, event.action, labels.node()) else {
             return;
         };
-        if !self.taken.is_new(at, &id, &action) {
+
+        if !self.recent_events.is_new(time_ns, &id, &action) {
             return;
         }
-        if self.first == 0 {
-            self.first = at;
+        if self.first_event_ns == 0 {
+            self.first_event_ns = time_ns;
         }
-        self.last = self.last.max(at);
-        let seen = self.inner.lives.lock().take(&id, &action, &attributes, at);
+        self.newest_event_ns = self.newest_event_ns.max(time_ns);
+
+        let seen = self
+            .inner
+            .exit_tracker
+            .lock()
+            .on_event(&id, &action, &attributes, time_ns);
         tracing::debug!(%node, action, container = id, change = ?seen, "an event of the engine");
+
         let change = match seen {
             None => return,
-            Some(Seen::Started) => {
+            Some(LifecycleEvent::Started) => {
                 let name = attributes.get("name").cloned().unwrap_or_default();
-                RuntimeChange::Started(self.started(&id).await.unwrap_or_else(|| ListedInstance {
+                let listed = self.on_started(&id).await;
+                RuntimeChange::Started(listed.unwrap_or_else(|| ListedInstance {
                     instance: Instance {
                         node,
                         spawn_attempt: labels.generation(),
@@ -210,33 +231,37 @@ impl Watcher {
                     exit: None,
                 }))
             }
-            Some(Seen::Signalled) => RuntimeChange::Signalled {
+            Some(LifecycleEvent::Signalled) => RuntimeChange::Signalled {
                 node,
                 runtime_handle: id,
             },
-            Some(Seen::Ended(exit)) => RuntimeChange::Ended {
+            Some(LifecycleEvent::Ended(exit)) => RuntimeChange::Ended {
                 node,
                 runtime_handle: id,
                 exit,
             },
-            Some(Seen::Removed) => RuntimeChange::Removed {
+            Some(LifecycleEvent::Removed) => RuntimeChange::Removed {
                 node,
                 runtime_handle: id,
             },
         };
-        self.tell(change).await;
+        self.report(change).await;
     }
 
-    /// Hands a container that was started its token. Returns it with its ports, which events do not contain.
-    async fn started(&self, id: &str) -> Option<ListedInstance> {
+    /// Installs the token in a container that has started, if necessary. Returns the container's
+    /// instance with its ports, which events do not contain.
+    async fn on_started(&self, id: &str) -> Option<ListedInstance> {
         let containers = self.inner.containers(None).await.ok()?;
         let container = containers.into_iter().find(|c| c.id == id)?;
-        // What the registry starts has its token already.
+
+        // The registry's own containers get their token before they start.
         if container.origin == InstanceOrigin::External {
-            self.inner.try_hand_token(&container).await;
+            self.inner.try_install_token(&container).await;
         }
-        // For one that has ended again, the start is reported first.
-        (container.life == Life::Runs).then(|| container.found(None))
+
+        // If the container has already exited, return `None`: the caller then reports the start
+        // from the event alone, and the exit follows as its own event.
+        (container.state == ContainerState::Running).then(|| container.listed_instance(None))
     }
 }
 
@@ -245,27 +270,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_before_the_first_event_is_not_asked_for() {
+    fn events_before_the_first_handled_one_are_not_requested() {
         assert_eq!(missed_since(0, 0), None);
-        let first = 7 * OVERLAP;
-        for (last, since) in [(0, first), (1, first), (OVERLAP + 1, first + 1)] {
+        let first = 7 * REPLAY_OVERLAP_NS;
+        for (last, since) in [(0, first), (1, first), (REPLAY_OVERLAP_NS + 1, first + 1)] {
             assert_eq!(missed_since(first, first + last), Some(since), "{last}");
         }
     }
 
     #[test]
     fn an_event_counts_once_in_whatever_order_it_comes() {
-        let mut taken = Taken::default();
-        // Three that are stopped at once, the first one reported last; then a break, and all come again.
+        let mut recent_events = RecentEvents::default();
+        // Three that are stopped at once, the first one reported last; then a break, and all come
+        // again.
         let ends = [(20, "b"), (30, "c"), (10, "a")];
-        let at = |tick: i64| OVERLAP + tick;
+        let at = |tick: i64| REPLAY_OVERLAP_NS + tick;
         for new in [true, false] {
             for (tick, id) in ends {
-                assert_eq!(taken.is_new(at(tick), id, "die"), new, "{id}");
+                assert_eq!(recent_events.is_new(at(tick), id, "die"), new, "{id}");
             }
         }
-        assert!(taken.is_new(at(10), "a", "stop"));
-        assert!(taken.is_new(at(10) + 3 * OVERLAP, "a", "start"));
-        assert_eq!(taken.0.len(), 1, "what is long past is forgotten");
+        assert!(recent_events.is_new(at(10), "a", "stop"));
+        assert!(recent_events.is_new(at(10) + 3 * REPLAY_OVERLAP_NS, "a", "start"));
+        assert_eq!(recent_events.0.len(), 1, "what is long past is forgotten");
     }
 }

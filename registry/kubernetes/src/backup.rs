@@ -1,4 +1,5 @@
-//! The registry's own back-up, in a Secret. Nobody owns it: it is there for a start whose volume is lost.
+//! The registry's own back-up, in a Secret. The Secret has no owner, so that it is still there for
+//! a registry that starts after losing its volume.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,10 @@ impl KubernetesRuntime {
         files: &'a BackupFiles,
     ) -> BoxFuture<'a, Result<(), RuntimeFault>> {
         async move {
-            let (cluster, options) = (&self.inner.cluster, &self.inner.options);
+            let cluster = &self.inner.cluster;
+            let options = &self.inner.options;
             let secret = options.backup(files);
+
             let written = match cluster
                 .update(SECRETS, &options.backup_name(), &secret)
                 .await
@@ -30,8 +33,10 @@ impl KubernetesRuntime {
                 Err(error) if error.is_missing() => cluster.create(SECRETS, &secret).await,
                 written => written,
             };
-            let written = written.inspect_err(|error| self.inner.note(error));
-            written.map(drop).map_err(RuntimeFault::from)
+            written
+                .inspect_err(|error| self.inner.note(error))
+                .map(drop)
+                .map_err(RuntimeFault::from)
         }
         .boxed()
     }
@@ -40,24 +45,25 @@ impl KubernetesRuntime {
 /// Returns the back-up that an earlier registry left in the cluster, if there is one.
 ///
 /// # Errors
-/// When the API server does not answer, or refuses for another reason than a missing right: the runtime names that one, and
-/// starts nothing without it.
+/// When the API server does not answer, or refuses for a reason other than a missing permission. A
+/// missing permission is left to the runtime, which reports it and starts nothing without it.
 pub fn read_backup(
     options: &KubernetesOptions,
 ) -> BoxFuture<'_, Result<Option<BackupFiles>, RuntimeFault>> {
-    async move { find(options).await.map_err(RuntimeFault::from) }.boxed()
+    async move { fetch_backup(options).await.map_err(RuntimeFault::from) }.boxed()
 }
 
-async fn find(options: &KubernetesOptions) -> Result<Option<BackupFiles>, ClusterError> {
+async fn fetch_backup(options: &KubernetesOptions) -> Result<Option<BackupFiles>, ClusterError> {
     let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
     let secret = match cluster.secret(&options.backup_name()).await {
         Err(ClusterError::Forbidden { .. }) => return Ok(None),
         found => found?,
     };
-    let files = |data: BTreeMap<String, ByteString>| {
-        let text = |bytes: ByteString| String::from_utf8_lossy(&bytes.0).into_owned();
-        let files = data.into_iter().map(|(name, bytes)| (name, text(bytes)));
-        files.collect::<BackupFiles>()
+
+    let decode_files = |data: BTreeMap<String, ByteString>| {
+        data.into_iter()
+            .map(|(name, bytes)| (name, String::from_utf8_lossy(&bytes.0).into_owned()))
+            .collect::<BackupFiles>()
     };
-    Ok(secret.and_then(|secret| secret.data).map(files))
+    Ok(secret.and_then(|secret| secret.data).map(decode_files))
 }

@@ -1,4 +1,5 @@
-//! Pods that exist and cannot start, for a cause that a replacement would meet too. Pure.
+//! Detects pods that exist but cannot start, for a reason that would block a replacement too. This
+//! module does no I/O.
 
 use axolotl_common::registry_api::Notice;
 use axolotl_registry_core::instance::RuntimeChange;
@@ -12,7 +13,7 @@ use super::observe::{
 };
 
 const CODE: &str = "kubernetes_pod_blocked";
-/// Reasons of a waiting container that are no step of an ordinary start.
+/// The reasons for which a container waits that do not occur in an ordinary start.
 const WAITING_REASONS: [&str; 8] = [
     "CreateContainerConfigError",
     "ErrImageNeverPull",
@@ -23,34 +24,37 @@ const WAITING_REASONS: [&str; 8] = [
     "RegistryUnavailable",
     "SignatureValidationFailed",
 ];
-/// Every new pod is unschedulable while its volume is provisioned.
+/// The age from which an unschedulable pod counts as blocked. Every new pod is unschedulable while
+/// its volume is being provisioned.
 const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns why a pod does not start.
 pub(super) fn fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp) -> Option<Notice> {
-    waiting(pod).or_else(|| unschedulable(pod, claims, now))
+    waiting_fault(pod).or_else(|| scheduling_fault(pod, claims, now))
 }
 
 /// Returns the report of a pod's fault, or of its absence.
 pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> {
     let node = node(pod).filter(|_| !is_retired(pod) && !is_deleted(pod))?;
-    let token = instance(pod, node.clone()).runtime_handle;
+    let runtime_handle = instance(pod, node.clone()).runtime_handle;
     Some(RuntimeChange::Blocked {
         node,
-        runtime_handle: token,
+        runtime_handle,
         fault,
     })
 }
 
-/// Returns what an update of a starting pod changes. Whether one is unschedulable is left to listings, which have the claims.
+/// Returns the change to report for an update of a starting pod. Unschedulable pods are left to
+/// listings, because judging them takes their volume claims.
 pub(super) fn change(before: Option<&Pod>, pod: &Pod) -> Option<RuntimeChange> {
     let is_scheduled = pod.spec.as_ref()?.node_name.is_some();
     let was_starting = before.is_none_or(|before| process(before) == Process::Awaited);
-    report(pod, waiting(pod)).filter(|_| is_scheduled && was_starting)
+    report(pod, waiting_fault(pod)).filter(|_| is_scheduled && was_starting)
 }
 
-/// Injected containers count too: they may have to start before the node's.
-fn waiting(pod: &Pod) -> Option<Notice> {
+/// Returns the fault of a container that waits for one of the [`WAITING_REASONS`]. Injected
+/// containers count too, because they may have to start before the node's container.
+fn waiting_fault(pod: &Pod) -> Option<Notice> {
     let status = pod
         .status
         .as_ref()
@@ -69,18 +73,29 @@ fn waiting(pod: &Pod) -> Option<Notice> {
     })
 }
 
-fn unschedulable(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp) -> Option<Notice> {
-    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
-    let condition = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False")?;
-    let created = pod.metadata.creation_timestamp.as_ref()?.0;
+/// Returns the fault of a pod that is still unschedulable after [`SCHEDULING_TIMEOUT`].
+fn scheduling_fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp) -> Option<Notice> {
+    let condition = pod
+        .status
+        .as_ref()?
+        .conditions
+        .iter()
+        .flatten()
+        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
+    let created_at = pod.metadata.creation_timestamp.as_ref()?.0;
     let claim = claims.iter().find(|claim| claimant(claim) == node(pod))?;
-    // The volume of an earlier pod may be tied to a drained machine, and then a replacement does help.
+
+    // The volume of an earlier pod may be tied to a drained machine, and then a replacement does
+    // help.
     let is_bound = claim
         .spec
         .as_ref()
         .is_some_and(|spec| spec.volume_name.is_some());
-    let is_tied = is_bound && generation(pod) > 1;
+    let reuses_volume = is_bound && generation(pod) > 1;
+    if reuses_volume || now.duration_since(created_at) < SCHEDULING_TIMEOUT {
+        return None;
+    }
+
     let reason = condition.reason.as_deref().unwrap_or("Unschedulable");
-    (!is_tied && now.duration_since(created) >= SCHEDULING_TIMEOUT)
-        .then(|| start_fault(CODE, pod, reason, condition.message.as_deref()))
+    Some(start_fault(CODE, pod, reason, condition.message.as_deref()))
 }

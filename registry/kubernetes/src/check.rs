@@ -17,10 +17,10 @@ use super::{
 };
 
 /// Annotation of the storage class that claims without a class get.
-const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+const DEFAULT_CLASS_ANNOTATION: &str = "storageclass.kubernetes.io/is-default-class";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mark {
+enum CheckStatus {
     Good,
     Missing,
     Unknown,
@@ -28,44 +28,47 @@ enum Mark {
 
 /// What was found in a cluster, line by line.
 #[derive(Debug, Default)]
-pub struct Report(Vec<(Mark, String)>);
+pub struct Report(Vec<(CheckStatus, String)>);
 
 impl Report {
-    /// Whether a chain can be started.
+    /// Returns whether a chain can be started.
     pub fn is_complete(&self) -> bool {
-        self.0.iter().all(|(mark, _)| *mark != Mark::Missing)
+        self.0
+            .iter()
+            .all(|(status, _)| *status != CheckStatus::Missing)
     }
 
-    fn add(&mut self, mark: Mark, line: impl Into<String>) {
-        self.0.push((mark, line.into()));
+    fn add(&mut self, status: CheckStatus, line: impl Into<String>) {
+        self.0.push((status, line.into()));
     }
 
-    /// Notes whether the API server would take an object.
-    fn tried(&mut self, what: &str, answer: Result<(), ClusterError>) {
+    /// Adds a line that says whether the API server accepted an object in a dry run.
+    fn add_dry_run(&mut self, subject: &str, answer: Result<(), ClusterError>) {
         match answer {
             Err(error) => {
-                self.add(Mark::Missing, format!("{what}: {error}"));
+                self.add(CheckStatus::Missing, format!("{subject}: {error}"));
             }
-            Ok(()) => self.add(Mark::Good, format!("{what}: accepted")),
+            Ok(()) => self.add(CheckStatus::Good, format!("{subject}: accepted")),
         }
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (mark, line) in &self.0 {
-            let mark = match mark {
-                Mark::Good => "ok     ",
-                Mark::Missing => "MISSING",
-                Mark::Unknown => "unknown",
+        for (status, line) in &self.0 {
+            let status = match status {
+                CheckStatus::Good => "ok     ",
+                CheckStatus::Missing => "MISSING",
+                CheckStatus::Unknown => "unknown",
             };
-            writeln!(f, "{mark}  {line}")?;
+            writeln!(f, "{status}  {line}")?;
         }
         Ok(())
     }
 }
 
-/// Checks rights, versions and storage, and has the API server check one object of each kind without making it.
+/// Checks rights, versions and storage, and has the API server check one object of each kind
+/// without making it.
 ///
 /// # Errors
 /// When no API server answers.
@@ -76,6 +79,7 @@ pub fn check(options: &KubernetesOptions) -> BoxFuture<'_, Result<Report, Runtim
 async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
     let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
     let mut report = Report::default();
+
     let version = cluster.read(core("version"), "/version").await?;
     let version = version["gitVersion"]
         .as_str()
@@ -83,41 +87,50 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
         .to_owned();
     let namespace = cluster.namespace();
     report.add(
-        Mark::Good,
+        CheckStatus::Good,
         format!("Kubernetes {version}, namespace {namespace}"),
     );
 
     let missing = cluster.missing_rights().await?;
-    match missing.is_empty() {
-        true => report.add(Mark::Good, "the Role has all required permissions"),
-        false => report.add(Mark::Missing, format!("the Role lacks {}", named(&missing))),
+    if missing.is_empty() {
+        report.add(CheckStatus::Good, "the Role has all required permissions");
+    } else {
+        report.add(
+            CheckStatus::Missing,
+            format!("the Role lacks {}", named(&missing)),
+        );
     }
     if !cluster.may(Verb::Create, EVENTS).await? {
         let line = "the Role lacks create on events: kubectl describe will not show why a node was replaced";
-        report.add(Mark::Unknown, line);
+        report.add(CheckStatus::Unknown, line);
     }
     if options.storage_limit.is_some() && !cluster.may(Verb::Patch, CLAIMS).await? {
         let line =
             "the Role lacks patch on persistentvolumeclaims, which KUBERNETES_STORAGE_LIMIT needs";
-        report.add(Mark::Missing, line);
+        report.add(CheckStatus::Missing, line);
     }
-    let policy = cluster.policy_version().await?;
-    match policy {
-        Some(version) => report.add(Mark::Good, format!("disruption budgets: policy/{version}")),
+
+    let policy_version = cluster.policy_version().await?;
+    match policy_version {
+        Some(version) => report.add(
+            CheckStatus::Good,
+            format!("disruption budgets: policy/{version}"),
+        ),
         None => report.add(
-            Mark::Missing,
+            CheckStatus::Missing,
             "disruption budgets: the cluster has no policy API, so a drain could break the quorum",
         ),
     }
-    storage(&cluster, options, &mut report).await;
 
-    for (what, answer) in try_node(&cluster, options, None).await {
-        report.tried(what, answer);
+    check_storage_class(&cluster, options, &mut report).await;
+
+    for (subject, answer) in try_node(&cluster, options, None).await {
+        report.add_dry_run(subject, answer);
     }
-    if let Some(version) = policy {
+    if let Some(version) = policy_version {
         let budget = options.budget(version, 3);
         let budgets = Resource { version, ..BUDGETS };
-        report.tried(
+        report.add_dry_run(
             "PodDisruptionBudget",
             cluster.try_create(budgets, &budget).await,
         );
@@ -125,7 +138,8 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
     Ok(report)
 }
 
-/// Dry-runs the objects of one more node, which applies quotas and admission policies. Returns the answer for each.
+/// Dry-runs the objects of one more node, which applies quotas and admission policies. Returns the
+/// answer for each.
 pub(super) async fn try_node(
     cluster: &Cluster,
     options: &KubernetesOptions,
@@ -143,6 +157,7 @@ pub(super) async fn try_node(
         preferred_zones: Vec::new(),
         program_path_or_image: release.map(str::to_owned),
     };
+
     let files = match options.read_files() {
         Ok(files) => files,
         Err(error) => return vec![("node files", Err(error))],
@@ -152,66 +167,69 @@ pub(super) async fn try_node(
         Err(error) => return vec![("PersistentVolumeClaim", Err(error))],
     };
     let secret = options.secret(&spec.node, "check", "check", &files);
+
     let objects = [
         ("PersistentVolumeClaim", CLAIMS, claim),
         ("Secret", SECRETS, secret),
         ("Pod", PODS, options.pod(&spec, "check", "check")),
     ];
-    let tried = objects.map(|(what, resource, object)| async move {
-        (what, cluster.try_create(resource, &object).await)
+    let dry_runs = objects.map(|(subject, resource, object)| async move {
+        (subject, cluster.try_create(resource, &object).await)
     });
-    join_all(tried).await
+    join_all(dry_runs).await
 }
 
-/// Notes whether there is a storage class. Classes belong to the cluster, so an account of one namespace mostly cannot
-/// read them.
-async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Report) {
+/// Reports whether the storage class exists. Storage classes are cluster-scoped, so the
+/// ServiceAccount of a namespace usually cannot read them.
+async fn check_storage_class(cluster: &Cluster, options: &KubernetesOptions, report: &mut Report) {
     let classes = Resource {
         group: "storage.k8s.io",
         ..core("storageclasses")
     };
     let path = "/apis/storage.k8s.io/v1/storageclasses";
-    let named = options.storage_class.as_deref();
-    let path = named.map_or_else(|| path.to_owned(), |name| format!("{path}/{name}"));
-    let is_default = |class: &Value| class["metadata"]["annotations"][DEFAULT_CLASS] == "true";
-    match (cluster.read(classes, &path).await, named) {
+    let class_name = options.storage_class.as_deref();
+    let path = class_name.map_or_else(|| path.to_owned(), |name| format!("{path}/{name}"));
+    let is_default =
+        |class: &Value| class["metadata"]["annotations"][DEFAULT_CLASS_ANNOTATION] == "true";
+
+    match (cluster.read(classes, &path).await, class_name) {
         (Ok(class), Some(name)) => {
-            report.add(Mark::Good, format!("storage class {name}"));
-            expansion(&class, options, report);
+            report.add(CheckStatus::Good, format!("storage class {name}"));
+            check_volume_expansion(&class, options, report);
         }
         (Err(error), Some(name)) if error.is_missing() => {
             let line =
                 format!("storage class {name} not found; check KUBERNETES_STORAGE_CLASS");
-            report.add(Mark::Missing, line);
+            report.add(CheckStatus::Missing, line);
         }
         (Ok(all), None) => {
             let mut classes = all["items"].as_array().into_iter().flatten();
             match classes.find(|class| is_default(class)) {
                 Some(class) => {
-                    report.add(Mark::Good, "default storage class");
-                    expansion(class, options, report);
+                    report.add(CheckStatus::Good, "default storage class");
+                    check_volume_expansion(class, options, report);
                 }
                 None => report.add(
-                    Mark::Missing,
+                    CheckStatus::Missing,
                     "no default storage class; set KUBERNETES_STORAGE_CLASS",
                 ),
             }
         }
         (Err(ClusterError::Forbidden { .. }), _) => report.add(
-            Mark::Unknown,
+            CheckStatus::Unknown,
             "storage class: not readable by this ServiceAccount (optional); check with `kubectl get storageclasses`",
         ),
         (Err(error), _) => {
-            report.add(Mark::Unknown, format!("storage class: {error}"));
+            report.add(CheckStatus::Unknown, format!("storage class: {error}"));
         }
     }
 }
 
-/// Notes a storage class that cannot expand volumes although the settings ask for that.
-fn expansion(class: &Value, options: &KubernetesOptions, report: &mut Report) {
+/// Reports a storage class that cannot expand volumes although the settings ask for that.
+fn check_volume_expansion(class: &Value, options: &KubernetesOptions, report: &mut Report) {
     if options.storage_limit.is_some() && class["allowVolumeExpansion"] != true {
         let line =
             "the storage class lacks allowVolumeExpansion, which KUBERNETES_STORAGE_LIMIT needs";
-        report.add(Mark::Missing, line);
+        report.add(CheckStatus::Missing, line);
     }
 }

@@ -1,4 +1,5 @@
-//! The connection to the API server: a timeout on every call, and errors that name the verb that was refused.
+//! The connection to the API server: a timeout on every call, and errors that name the verb that
+//! was refused.
 
 use std::{fmt, time::Duration};
 
@@ -11,7 +12,8 @@ use serde_json::Value;
 use strum::IntoStaticStr;
 use tokio::time::timeout;
 
-/// Timeout of a call. The API server itself gives up after a minute, which is longer than a lease lasts.
+/// Timeout of a call. The API server itself gives up after a minute, which is longer than a lease
+/// lasts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What is done to objects: the verbs of a Role.
@@ -33,17 +35,18 @@ impl Verb {
     }
 }
 
-/// A kind of objects in a namespace.
+/// A resource type of the Kubernetes API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Resource {
-    /// API group; empty for the first one.
+    /// API group; empty for the core group.
     pub(super) group: &'static str,
     pub(super) version: &'static str,
     pub(super) plural: &'static str,
-    /// Part of an object that has rights of its own; empty: the object.
+    /// The subresource, which has permissions of its own; empty for the object itself.
     pub(super) part: &'static str,
 }
 
+/// Returns a resource type of the core API group.
 pub(super) const fn core(plural: &'static str) -> Resource {
     Resource {
         group: "",
@@ -138,7 +141,7 @@ pub(super) enum ClusterError {
     /// A pod does not end in time.
     #[error("pod {pod} has not terminated yet; retrying")]
     StillRuns { pod: String },
-    /// The API server has forgotten the version from which changes were asked for.
+    /// The API server has discarded the resource version from which the watch was to resume.
     #[error("the watch has expired (resource version too old)")]
     Expired,
     /// The API server did not answer in time.
@@ -163,7 +166,7 @@ pub(super) enum ClusterError {
     },
 }
 
-/// Returns verbs as a person reads them: `create on pods, delete on secrets`.
+/// Formats permissions for people: `create on pods, delete on secrets`.
 pub(super) fn named(rights: &[(Verb, Resource)]) -> String {
     let name = |(verb, resource): &(Verb, Resource)| format!("{} on {resource}", verb.as_str());
     rights.iter().map(name).collect::<Vec<_>>().join(", ")
@@ -191,7 +194,7 @@ impl From<ClusterError> for RuntimeFault {
     }
 }
 
-/// Objects of one kind, and the version from which on changes are watched.
+/// The response to a list call: the objects, and the resource version from which to watch them.
 #[derive(Debug, Deserialize)]
 pub(super) struct Listed<T> {
     pub(super) metadata: ListedAt,
@@ -205,7 +208,7 @@ pub(super) struct ListedAt {
     pub(super) resource_version: String,
 }
 
-/// A namespace of a cluster.
+/// A client for one namespace of a cluster.
 #[derive(Clone)]
 pub(super) struct Cluster {
     client: Client,
@@ -213,17 +216,20 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Returns the namespace of this process's ServiceAccount, or another one. Must be called inside a tokio runtime.
+    /// Creates a client for `namespace`, which defaults to that of this process's ServiceAccount.
+    /// Must be called inside a tokio runtime.
     pub(super) fn connect(
         api: Option<&str>,
         namespace: Option<&str>,
     ) -> Result<Self, ClusterError> {
-        // rustls chooses by itself only where one provider is linked. An error means that one is installed already.
+        // rustls picks a crypto provider by itself only if exactly one is linked. An error means
+        // that a provider is already installed.
         #[allow(
             deprecated,
             reason = "ring lacks post-quantum key exchange; see decision 21"
         )]
         let _ = rustls::crypto::ring::default_provider().install_default();
+
         let no_account = |cause: String| ClusterError::NoAccount { cause };
         let mut config = match api {
             None => Config::incluster().map_err(|error| no_account(error.to_string()))?,
@@ -232,9 +238,10 @@ impl Cluster {
                     .map_err(|error: InvalidUri| no_account(error.to_string()))?,
             ),
         };
-        // A refused eviction is an answer here, not a reason to wait.
+        // Turn off the client's retries: the caller needs to see a refused eviction (429) at once.
         config.default_retry = false;
         config.connect_timeout = Some(CALL_TIMEOUT);
+
         let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();
         let client = Client::try_from(config).map_err(|error| no_account(error.to_string()))?;
         Ok(Self { client, namespace })
@@ -254,7 +261,7 @@ impl Cluster {
         resource: Resource,
         labels: &str,
     ) -> Result<Listed<T>, ClusterError> {
-        // Characters of labels that have a meaning in an address.
+        // Percent-encode the characters of the selector that have a meaning in a URL.
         let labels = labels.replace('=', "%3D").replace(',', "%2C");
         let query = format!("?labelSelector={labels}");
         self.call(Verb::List, resource, "", &query, None).await
@@ -297,7 +304,7 @@ impl Cluster {
             .await
     }
 
-    /// Has the API server check an object that is not created.
+    /// Has the API server check an object in a dry run, without creating it.
     pub(super) async fn try_create(
         &self,
         resource: Resource,
@@ -305,13 +312,15 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let tried = self.call::<Value>(Verb::Create, resource, "", "?dryRun=All", Some(object));
         match tried.await {
-            // Names are compared after admission.
+            // The API server checks for a name conflict after admission, so the object was
+            // admitted.
             Err(error) if error.is_taken() => Ok(()),
             tried => tried.map(drop),
         }
     }
 
-    /// Replaces an object. With a `resourceVersion` in it, only if nobody changed it in between.
+    /// Replaces an object. If `object` has a `resourceVersion`, the call fails when another client
+    /// has changed the object since that version.
     pub(super) async fn update(
         &self,
         resource: Resource,
@@ -333,7 +342,7 @@ impl Cluster {
             .await
     }
 
-    /// Deletes an object in order, never by force: the kubelet ends a pod's process first.
+    /// Deletes an object gracefully, never by force: the kubelet ends a pod's process first.
     pub(super) async fn delete(
         &self,
         resource: Resource,
@@ -349,7 +358,7 @@ impl Cluster {
         }
     }
 
-    /// Asks for the end of a pod, unless that exceeds the disruption budget.
+    /// Evicts a pod, unless the eviction would exceed the disruption budget.
     pub(super) async fn evict(&self, pod: &str, eviction: &Value) -> Result<(), ClusterError> {
         let evicted: Result<Value, _> = self
             .call(Verb::Create, EVICTIONS, pod, "", Some(eviction))
@@ -360,7 +369,7 @@ impl Cluster {
         }
     }
 
-    /// Asks for something outside of the namespace.
+    /// Reads from a path outside of the namespace.
     pub(super) async fn read(&self, resource: Resource, path: &str) -> Result<Value, ClusterError> {
         self.send(Verb::Get, resource, path, path, None).await
     }
@@ -376,6 +385,7 @@ impl Cluster {
             .await
     }
 
+    /// Makes a call in the namespace. An empty `name` addresses all objects of the resource type.
     async fn call<T: DeserializeOwned>(
         &self,
         verb: Verb,
@@ -397,7 +407,7 @@ impl Cluster {
         address: &str,
         body: Option<&Value>,
     ) -> Result<T, ClusterError> {
-        let (method, kind) = match verb {
+        let (method, content_type) = match verb {
             Verb::Get | Verb::List | Verb::Watch => (Method::GET, "application/json"),
             Verb::Create => (Method::POST, "application/json"),
             Verb::Update => (Method::PUT, "application/json"),
@@ -408,11 +418,12 @@ impl Cluster {
         let request = Request::builder()
             .method(method)
             .uri(address)
-            .header(CONTENT_TYPE, kind)
+            .header(CONTENT_TYPE, content_type)
             .body(body.unwrap_or_default())
             .map_err(|error| ClusterError::NoAnswer {
                 cause: error.to_string(),
             })?;
+
         match timeout(CALL_TIMEOUT, self.client.request::<T>(request)).await {
             Ok(answer) => answer.map_err(|error| self.explain(verb, resource, name, &error)),
             Err(_) => Err(ClusterError::Silent),
@@ -432,6 +443,7 @@ impl Cluster {
                 cause: axolotl_common::error_chain(error),
             };
         };
+
         let name = name.to_owned();
         match status.code {
             403 => ClusterError::Forbidden {
@@ -462,12 +474,17 @@ fn path(resource: Resource, namespace: &str, name: &str) -> String {
         plural,
         part,
     } = resource;
-    let root = match group.is_empty() {
-        true => format!("/api/{version}"),
-        false => format!("/apis/{group}/{version}"),
+    let root = if group.is_empty() {
+        format!("/api/{version}")
+    } else {
+        format!("/apis/{group}/{version}")
     };
+
     let mut path = format!("{root}/namespaces/{namespace}/{plural}");
-    for segment in [name, part].into_iter().filter(|it| !it.is_empty()) {
+    for segment in [name, part]
+        .into_iter()
+        .filter(|segment| !segment.is_empty())
+    {
         path.push('/');
         path.push_str(segment);
     }

@@ -15,18 +15,24 @@ use tokio::time::Instant;
 use super::{
     Inner, KubernetesRuntime,
     cluster::{BUDGETS, ClusterError, PODS, Resource},
-    objects::{ROLE, Role, due_roles, role},
+    objects::{ROLE, Role, role_changes, role_patch},
     observe::{label, node},
 };
 
-/// Time after which a budget is written again that seems to be in place: somebody may have changed it.
-const REFRESH: Duration = Duration::from_secs(60);
+/// Interval at which an unchanged budget is written again, because somebody may have edited it.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The disruption budget of a chain.
 pub struct PodBudget {
     inner: Arc<Inner>,
-    /// The budget that the API server took last, and when.
-    written: Option<(usize, Instant)>,
+    last_write: Option<BudgetWrite>,
+}
+
+/// A write of the budget that the API server accepted.
+#[derive(Clone, Copy)]
+struct BudgetWrite {
+    min_available: usize,
+    accepted_at: Instant,
 }
 
 impl KubernetesRuntime {
@@ -34,75 +40,103 @@ impl KubernetesRuntime {
     pub fn budget(&self) -> PodBudget {
         PodBudget {
             inner: Arc::clone(&self.inner),
-            written: None,
+            last_write: None,
         }
     }
 }
 
 impl PodBudget {
-    /// Writes budget and roles where they changed; returns the instances whose pods count as validators now.
+    /// Writes the budget and the pods' `role` labels where they differ from `wanted`. Returns the
+    /// nodes whose pods are then labelled as validators.
     pub fn apply<'a>(
         &'a mut self,
         wanted: &'a DisruptionBudget,
     ) -> BoxFuture<'a, Result<BTreeSet<NodeId>, RuntimeFault>> {
         async move {
-            let applied = self.inner.apply(wanted, &mut self.written).await;
-            let applied = applied.inspect_err(|error| self.inner.note(error));
-            applied.map_err(RuntimeFault::from)
+            self.inner
+                .apply_budget(wanted, &mut self.last_write)
+                .await
+                .inspect_err(|error| self.inner.note(error))
+                .map_err(RuntimeFault::from)
         }
         .boxed()
     }
 }
 
 impl Inner {
-    /// Writes budget and roles where they changed; returns the instances whose pods count as validators now. `written` is
-    /// the budget that the API server took last, and when.
-    async fn apply(
+    /// Implements [`PodBudget::apply`].
+    async fn apply_budget(
         &self,
         wanted: &DisruptionBudget,
-        written: &mut Option<(usize, Instant)>,
+        last_write: &mut Option<BudgetWrite>,
     ) -> Result<BTreeSet<NodeId>, ClusterError> {
         let min_available = wanted.min_available;
-        let known = written.filter(|(_, at)| at.elapsed() < REFRESH);
-        let is_lower = known.is_some_and(|(before, _)| min_available < before);
-        let is_due = known.is_none_or(|(before, _)| min_available != before);
-        // Raised before the roles change, lowered afterwards.
-        if is_due && !is_lower {
+        let recent_write =
+            last_write.filter(|write| write.accepted_at.elapsed() < REFRESH_INTERVAL);
+        let is_lowered = recent_write.is_some_and(|write| min_available < write.min_available);
+        let is_write_due = recent_write.is_none_or(|write| min_available != write.min_available);
+
+        // The budget is raised before the roles change and lowered afterwards, so the stricter of
+        // the two values applies in between.
+        if is_write_due && !is_lowered {
             self.put_budget(min_available).await?;
-            *written = Some((min_available, Instant::now()));
+            *last_write = Some(BudgetWrite {
+                min_available,
+                accepted_at: Instant::now(),
+            });
         }
+
         let pods = self.pods.lock().clone();
-        let named = |(name, pod): (&String, _)| Some((name.clone(), node(pod)?, label(pod, ROLE)));
-        let named: Vec<_> = pods.iter().filter_map(named).collect();
-        let all = named
+        let pod_roles: Vec<_> = pods
             .iter()
-            .map(|(name, node, role)| (name.as_str(), node, *role));
-        let due = due_roles(all, &wanted.validators, &wanted.non_validators);
-        for (pod, new) in &due {
-            let change = role(*new, Some(wanted.epoch.0));
-            match self.cluster.patch(PODS, pod, &change).await {
+            .filter_map(|(name, pod)| Some((name.clone(), node(pod)?, label(pod, ROLE))))
+            .collect();
+        let changes = role_changes(
+            pod_roles
+                .iter()
+                .map(|(name, node, role)| (name.as_str(), node, *role)),
+            &wanted.validators,
+            &wanted.non_validators,
+        );
+        for (pod, new_role) in &changes {
+            let patch = role_patch(*new_role, Some(wanted.epoch.0));
+            match self.cluster.patch(PODS, pod, &patch).await {
                 Err(error) if !error.is_missing() => return Err(error),
                 _ => {}
             }
         }
-        if is_lower {
+
+        if is_lowered {
             self.put_budget(min_available).await?;
-            *written = Some((min_available, Instant::now()));
+            *last_write = Some(BudgetWrite {
+                min_available,
+                accepted_at: Instant::now(),
+            });
         }
-        let due: BTreeMap<&str, Role> = due.iter().map(|(pod, new)| (pod.as_str(), *new)).collect();
-        let counts = |(name, _, has): &&(String, NodeId, Option<&str>)| match due.get(&**name) {
-            Some(new) => *new == Role::Validator,
-            None => *has == Some(Role::Validator.as_str()),
-        };
-        let labelled = named.iter().filter(counts);
-        Ok(labelled.map(|(_, node, _)| node.clone()).collect())
+
+        // `pod_roles` was read before the patches, so a new role takes precedence.
+        let new_roles: BTreeMap<&str, Role> = changes
+            .iter()
+            .map(|(pod, role)| (pod.as_str(), *role))
+            .collect();
+        let validators = pod_roles
+            .iter()
+            .filter(|(name, _, old_role)| match new_roles.get(name.as_str()) {
+                Some(new_role) => *new_role == Role::Validator,
+                None => *old_role == Some(Role::Validator.as_str()),
+            })
+            .map(|(_, node, _)| node.clone())
+            .collect();
+        Ok(validators)
     }
 
-    /// Writes the disruption budget. A cluster without the API has none, which `kubernetes check` says.
+    /// Writes the disruption budget. Does nothing in a cluster without the policy API, which
+    /// `kubernetes check` reports.
     async fn put_budget(&self, min_available: usize) -> Result<(), ClusterError> {
         let Some(version) = self.policy().await? else {
             return Ok(());
         };
+
         let budgets = Resource { version, ..BUDGETS };
         let budget = self.options.budget(version, min_available);
         let name = self.options.budget_name();

@@ -8,12 +8,13 @@ use futures::future::{BoxFuture, FutureExt};
 use super::{
     Inner, KubernetesRuntime,
     cluster::{ClusterError, EVENTS},
-    objects::EventText,
-    observe::{identity, node},
+    objects::EventDetails,
+    observe::{name_and_uid, node},
 };
 
 impl KubernetesRuntime {
-    /// Reports an event of the registry about the pod of its node, if it has one.
+    /// Publishes a registry event as a Kubernetes event on the pod of the node that it concerns.
+    /// Does nothing if there is no such pod.
     pub fn report<'a>(
         &'a self,
         event: &'a Event,
@@ -28,26 +29,28 @@ impl KubernetesRuntime {
 }
 
 impl Inner {
-    /// Reports an event of the registry about the pod of its node.
+    /// Implements [`KubernetesRuntime::report`].
     async fn report(&self, event: &Event, now_ms: u64) -> Result<(), ClusterError> {
         let Some(subject) = &event.node else {
             return Ok(());
         };
-        let found = {
-            let pods = self.pods.lock();
-            let mut of_node = pods
-                .values()
-                .filter(|pod| node(pod).as_ref() == Some(subject));
-            of_node.next_back().map(|pod| {
-                let (name, uid) = identity(pod);
+
+        let last_pod = self
+            .pods
+            .lock()
+            .values()
+            .rfind(|pod| node(pod).as_ref() == Some(subject))
+            .map(|pod| {
+                let (name, uid) = name_and_uid(pod);
                 (name.to_owned(), uid.to_owned())
-            })
-        };
-        let Some((name, uid)) = found else {
+            });
+        let Some((name, uid)) = last_pod else {
             return Ok(());
         };
-        let at = rfc3339(now_ms / 1_000 * 1_000);
-        let text = EventText {
+
+        // Kubernetes events are stamped with whole seconds.
+        let timestamp = rfc3339(now_ms / 1_000 * 1_000);
+        let details = EventDetails {
             id: event.id,
             code: &event.code,
             message: &event.message,
@@ -55,10 +58,11 @@ impl Inner {
                 event.kind,
                 EventKind::Unhealthy | EventKind::Failure | EventKind::Warning
             ),
-            at: &at,
+            timestamp: &timestamp,
         };
+
         let namespace = self.cluster.namespace();
-        let object = self.options.event((&name, &uid), namespace, &text);
+        let object = self.options.event((&name, &uid), namespace, &details);
         self.cluster.create(EVENTS, &object).await.map(drop)
     }
 }

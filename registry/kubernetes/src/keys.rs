@@ -1,4 +1,5 @@
-//! Destroys the key in the data of a removed node. Only a pod reaches a volume, so one is made for that.
+//! Destroys the key in the data of a removed node. Only a pod can access a volume, so the registry
+//! creates a pod for this task.
 
 use std::{fs, io, path::Path, time::Duration};
 
@@ -8,16 +9,16 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Inner, POLL,
+    Inner, POLL_INTERVAL,
     cluster::{ClusterError, PODS},
     objects::GRACE_S,
-    observe::{Process, has_succeeded, identity, process},
+    observe::{Process, has_succeeded, pod_name, process},
 };
 
-/// Time in which the pod must have done its work: its image is on most machines already.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time in which the pod must finish. Most machines have its image already.
+const KEY_POD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Removes the key of the node whose data directory this is: the command of the pod.
+/// Removes the key from a node's data directory. This is the command that the pod runs.
 ///
 /// # Errors
 /// When the file cannot be removed.
@@ -29,25 +30,29 @@ pub fn destroy_key(data_dir: &Path) -> io::Result<()> {
 }
 
 impl Inner {
-    /// Has a pod destroy the key in a node's volume. A pod that has not finished in time is found by the next call.
-    pub(super) async fn empty_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
+    /// Runs a pod that destroys the key in a node's volume. If the pod does not finish in time, the
+    /// next call waits for the same pod.
+    pub(super) async fn destroy_key_in_volume(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         let pods = self.pods_of(node).await?;
         if let Some(pod) = pods.iter().find(|pod| process(pod).may_run()) {
-            let instance = format!("pod {}", identity(pod).0);
+            let instance = format!("pod {}", pod_name(pod));
             return Err(RuntimeFault::Running { instance });
         }
-        // The data was erased meanwhile: a pod would wait for its volume for ever.
+
+        // If the data has been erased in the meantime, a pod would wait for its volume forever.
         if !self.has_claim(node).await? {
             return Ok(());
         }
-        let owner = &self.owner().await?;
+
+        let owner = &self.owner_uid().await?;
         let object = self.options.key_pod(node, owner);
         match self.cluster.create(PODS, &object).await {
             Err(error) if !error.is_taken() => return Err(error.into()),
             _ => {}
         }
+
         let name = self.options.key_pod_name(node);
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
             let pod: Option<Pod> = self.cluster.pod(&name).await?;
             let state = pod.as_ref().map(process);
@@ -57,10 +62,11 @@ impl Inner {
                     return Ok(());
                 }
             }
-            if begin.elapsed() >= TIMEOUT {
+
+            if started_at.elapsed() >= KEY_POD_TIMEOUT {
                 return Err(ClusterError::StillRuns { pod: name }.into());
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -1,11 +1,12 @@
-//! The lease of the registry: an object that every start replaces by compare-and-swap.
+//! The registry's lease: an object that each start (run) of the registry updates by
+//! compare-and-swap.
 //!
-//! Clocks of machines are not compared: a holder has lost the lease when its record has not changed for the lease's
-//! duration, by the monotonic clock of the one who waits. The holder itself acts only for half of that time after it sent
-//! a renewal that was accepted.
+//! The clocks of different machines are never compared. A holder has lost the lease once the object
+//! has not changed for the lease's duration, measured on the monotonic clock of the waiting
+//! registry. The holder acts for only half that time after sending a renewal that was accepted.
 //!
-//! An annotation names the newest ballot of the registry that acted last, also while nobody holds the lease. By it the
-//! next start sees whether its store is the newest.
+//! An annotation records the newest ballot of the registry that acted last, and stays while nobody
+//! holds the lease. It shows the next start whether its store is up to date.
 
 use std::time::Duration;
 
@@ -24,15 +25,15 @@ use super::{
 /// Duration of the lease: as long as a node may be silent before it is replaced.
 const DURATION: Duration = Duration::from_secs(15);
 const _: () = assert!(Lease::INTERVAL.as_millis() * 3 < Lease::TRUSTED.as_millis());
-/// Annotation with a ballot.
+/// The annotation with the newest ballot of the registry that acted last.
 const BALLOT: &str = "ballot";
 
-/// Returns the name of a start as a holder of the lease.
-fn identity(start: RegistryStart) -> String {
+/// Returns the `holderIdentity` under which a start of the registry holds the lease.
+fn holder_identity(start: RegistryStart) -> String {
     format!("{}-{}", start.start_number, hex::encode(start.id.0))
 }
 
-/// Returns a time as leases have it: with six digits of the second.
+/// Formats a time as the `MicroTime` of Kubernetes, which has six fractional digits.
 fn micro_time(ms: u64) -> String {
     let seconds = rfc3339(ms / 1_000 * 1_000);
     format!("{}.{:03}000Z", seconds.trim_end_matches('Z'), ms % 1_000)
@@ -48,44 +49,47 @@ pub(super) fn vacant(name: &str) -> Value {
     })
 }
 
-/// Returns the lease as this start writes it over `found`; `None` while another holder may be alive. `unchanged` is for
-/// how long the lease has looked like this.
-pub(super) fn written(
-    found: &Value,
-    me: RegistryStart,
-    unchanged: Duration,
+/// Returns `current` as taken or renewed by `own_start`, or `None` while another holder may be
+/// alive. `unchanged_for` is the time since `current` was first seen in this state.
+pub(super) fn acquire_or_renew(
+    current: &Value,
+    own_start: RegistryStart,
+    unchanged_for: Duration,
     now_ms: u64,
 ) -> Option<Value> {
-    let spec = &found["spec"];
-    let (holder, own) = (
-        spec["holderIdentity"].as_str().unwrap_or_default(),
-        identity(me),
-    );
-    let is_mine = holder == own;
-    if !is_mine && !holder.is_empty() && unchanged < DURATION {
+    let spec = &current["spec"];
+    let holder = spec["holderIdentity"].as_str().unwrap_or_default();
+    let own_identity = holder_identity(own_start);
+    let is_mine = holder == own_identity;
+    let is_held_by_other = !is_mine && !holder.is_empty();
+    if is_held_by_other && unchanged_for < DURATION {
         return None;
     }
-    let mut lease = found.clone();
+
+    let mut lease = current.clone();
     let now = micro_time(now_ms);
-    let terms = spec["leaseTransitions"].as_u64().unwrap_or_default();
+    let previous_term = spec["leaseTransitions"].as_u64().unwrap_or_default();
     let spec = &mut lease["spec"];
     spec["renewTime"] = json!(now);
+
     if !is_mine {
-        spec["holderIdentity"] = json!(own);
+        spec["holderIdentity"] = json!(own_identity);
         spec["leaseDurationSeconds"] = json!(DURATION.as_secs());
         spec["acquireTime"] = json!(now);
-        // The term is the counter of the start, unless an older store counts from below.
-        let term = me
+
+        // The term is normally the start number. An older copy of the store has a lower start
+        // number, but the term must still increase.
+        let term = own_start
             .start_number
-            .max(terms + 1)
+            .max(previous_term + 1)
             .min(i32::MAX.unsigned_abs().into());
         spec["leaseTransitions"] = json!(term);
     }
     Some(lease)
 }
 
-/// Returns the ballot that a lease names.
-fn ballot(lease: &Value) -> Option<Ballot> {
+/// Returns the ballot in the annotation of a lease.
+fn recorded_ballot(lease: &Value) -> Option<Ballot> {
     let text = lease["metadata"]["annotations"][BALLOT].as_str()?;
     serde_json::from_str(text).ok()
 }
@@ -100,30 +104,30 @@ pub struct Renewal {
 }
 
 /// The lease as it was last seen.
-struct Seen {
+struct ObservedLease {
     lease: Value,
-    since: Instant,
+    unchanged_since: Instant,
 }
 
 /// Takes and renews the lease for one start of the registry.
 pub struct Lease {
     cluster: Cluster,
     name: String,
-    me: RegistryStart,
-    seen: Option<Seen>,
-    /// Holders that need not be waited for.
-    fenced: Vec<String>,
+    own_start: RegistryStart,
+    last_observed: Option<ObservedLease>,
+    /// Holders that can no longer act, so the lease may be taken from them before it expires.
+    fenced_holders: Vec<String>,
 }
 
 impl KubernetesRuntime {
     /// Returns the lease for a start of the registry, which does not hold it yet.
-    pub fn lease(&self, me: RegistryStart) -> Lease {
+    pub fn lease(&self, own_start: RegistryStart) -> Lease {
         Lease {
             cluster: self.inner.cluster.clone(),
             name: self.inner.options.lease_name(),
-            me,
-            seen: None,
-            fenced: Vec::new(),
+            own_start,
+            last_observed: None,
+            fenced_holders: Vec::new(),
         }
     }
 }
@@ -131,12 +135,13 @@ impl KubernetesRuntime {
 impl Lease {
     /// The holder acts for this long after it sent a renewal that was accepted.
     pub const TRUSTED: Duration = Duration::from_millis(DURATION.as_millis() as u64 / 2);
-    /// Interval between renewals: two may be lost.
+    /// Interval between renewals. Two in a row may fail before [`Self::TRUSTED`] runs out.
     pub const INTERVAL: Duration = Duration::from_secs(2);
 
-    /// Takes the lease at once from these starts, which a shared store has fenced.
+    /// Lets renewals take the lease from `starts` without waiting for it to expire. A shared store
+    /// has fenced these starts, so they can no longer act.
     pub fn succeed(&mut self, starts: &[RegistryStart]) {
-        self.fenced = starts.iter().copied().map(identity).collect();
+        self.fenced_holders = starts.iter().copied().map(holder_identity).collect();
     }
 
     /// Returns the name of the lease.
@@ -144,15 +149,15 @@ impl Lease {
         &self.name
     }
 
-    /// Takes or renews the lease. `named` is the ballot that a renewal writes into it; a start that takes the lease has
-    /// to see first which ballot is there.
+    /// Takes or renews the lease. Only a renewal writes `own_ballot` into it, because a start that
+    /// takes the lease must first see the ballot of the previous holder.
     pub fn renew(
         &mut self,
         now_ms: u64,
-        named: Option<Ballot>,
+        own_ballot: Option<Ballot>,
     ) -> BoxFuture<'_, Result<Renewal, RuntimeFault>> {
         async move {
-            let renewed = self.attempt(now_ms, named).await;
+            let renewed = self.try_renew(now_ms, own_ballot).await;
             renewed.map_err(RuntimeFault::from)
         }
         .boxed()
@@ -163,64 +168,74 @@ impl Lease {
         async move { self.give_back().await.map_err(RuntimeFault::from) }.boxed()
     }
 
-    async fn attempt(
+    async fn try_renew(
         &mut self,
         now_ms: u64,
-        named: Option<Ballot>,
+        own_ballot: Option<Ballot>,
     ) -> Result<Renewal, ClusterError> {
-        let is_mine = |seen: &&Seen| seen.lease["spec"]["holderIdentity"] == identity(self.me);
-        let lease = match self.seen.as_ref().filter(is_mine) {
-            // Another start that took it meanwhile has changed its version.
-            Some(seen) => seen.lease.clone(),
-            None => self.read().await?,
+        let is_mine = |observed: &&ObservedLease| {
+            observed.lease["spec"]["holderIdentity"] == holder_identity(self.own_start)
         };
-        let mut unchanged = self.look(&lease);
+        let lease = match self.last_observed.as_ref().filter(is_mine) {
+            // The holder need not read the lease. If another start has taken it in the meantime,
+            // its `resourceVersion` has changed and the update below fails.
+            Some(observed) => observed.lease.clone(),
+            None => self.get_or_create().await?,
+        };
+
+        let mut unchanged_for = self.observe(&lease);
         let holder = &lease["spec"]["holderIdentity"];
-        if self.fenced.iter().any(|start| holder == start) {
-            unchanged = DURATION;
+        if self.fenced_holders.iter().any(|start| holder == start) {
+            // The lease of a fenced holder counts as expired.
+            unchanged_for = DURATION;
         }
-        let was_held = lease["spec"]["holderIdentity"] == identity(self.me);
-        let Some(mut lease) = written(&lease, self.me, unchanged, now_ms) else {
+
+        let was_held = lease["spec"]["holderIdentity"] == holder_identity(self.own_start);
+        let Some(mut lease) = acquire_or_renew(&lease, self.own_start, unchanged_for, now_ms)
+        else {
             return Ok(Renewal::default());
         };
-        if let Some(ballot) = named.filter(|_| was_held) {
+        if let Some(ballot) = own_ballot.filter(|_| was_held) {
             lease["metadata"]["annotations"][BALLOT] = json!(json!(ballot).to_string());
         }
+
         match self.cluster.update(LEASES, &self.name, &lease).await {
             Ok(lease) => {
-                self.look(&lease);
+                self.observe(&lease);
                 Ok(Renewal {
                     is_held: true,
-                    ballot: ballot(&lease),
+                    ballot: recorded_ballot(&lease),
                 })
             }
             Err(ClusterError::Conflict { .. }) => {
-                let lease = self.read().await?;
-                self.look(&lease);
+                let lease = self.get_or_create().await?;
+                self.observe(&lease);
                 Ok(Renewal::default())
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Returns for how long the lease has looked like this.
-    fn look(&mut self, lease: &Value) -> Duration {
-        let known = self.seen.as_ref();
-        let since = match known.filter(|seen| seen.lease["spec"] == lease["spec"]) {
-            Some(seen) => seen.since,
-            None => Instant::now(),
+    /// Remembers `lease`, and returns for how long its `spec` has been unchanged.
+    fn observe(&mut self, lease: &Value) -> Duration {
+        let unchanged_since = match &self.last_observed {
+            Some(last) if last.lease["spec"] == lease["spec"] => last.unchanged_since,
+            _ => Instant::now(),
         };
-        let lease = lease.clone();
-        self.seen = Some(Seen { lease, since });
-        since.elapsed()
+
+        self.last_observed = Some(ObservedLease {
+            lease: lease.clone(),
+            unchanged_since,
+        });
+        unchanged_since.elapsed()
     }
 
-    async fn read(&self) -> Result<Value, ClusterError> {
+    async fn get_or_create(&self) -> Result<Value, ClusterError> {
         match self.cluster.get(LEASES, &self.name).await {
             Err(error) if error.is_missing() => {
                 match self.cluster.create(LEASES, &vacant(&self.name)).await {
                     Err(error) if error.is_taken() => self.cluster.get(LEASES, &self.name).await,
-                    made => made,
+                    created => created,
                 }
             }
             found => found,
@@ -228,16 +243,19 @@ impl Lease {
     }
 
     async fn give_back(&self) -> Result<(), ClusterError> {
-        let Some(seen) = &self.seen else {
+        let Some(observed) = &self.last_observed else {
             return Ok(());
         };
-        if seen.lease["spec"]["holderIdentity"] != identity(self.me) {
+        if observed.lease["spec"]["holderIdentity"] != holder_identity(self.own_start) {
             return Ok(());
         }
-        let mut lease = seen.lease.clone();
+
+        let mut lease = observed.lease.clone();
         lease["spec"]["holderIdentity"] = json!("");
-        let released = self.cluster.update(LEASES, &self.name, &lease);
-        released.await.map(drop)
+        self.cluster
+            .update(LEASES, &self.name, &lease)
+            .await
+            .map(drop)
     }
 }
 
@@ -256,19 +274,19 @@ mod tests {
         let (old, new) = (start(7, 1), start(8, 2));
         let free = json!({ "metadata": { "resourceVersion": "5" }, "spec": {} });
         let zero = Duration::ZERO;
-        let taken = written(&free, old, zero, 1_500).unwrap();
+        let taken = acquire_or_renew(&free, old, zero, 1_500).unwrap();
         assert_eq!(taken["metadata"], free["metadata"], "a compare-and-swap");
         assert_eq!(taken["spec"]["renewTime"], "1970-01-01T00:00:01.500000Z");
         assert_eq!(taken["spec"]["leaseTransitions"], 7);
-        let renewed = written(&taken, old, zero, 3_000).unwrap();
+        let renewed = acquire_or_renew(&taken, old, zero, 3_000).unwrap();
         assert_eq!(renewed["spec"]["acquireTime"], taken["spec"]["acquireTime"]);
         assert_eq!(renewed["spec"]["leaseTransitions"], 7);
         let almost = DURATION.saturating_sub(Duration::from_millis(1));
-        assert_eq!(written(&renewed, new, almost, 0), None);
-        let next = written(&renewed, new, DURATION, 0).unwrap();
+        assert_eq!(acquire_or_renew(&renewed, new, almost, 0), None);
+        let next = acquire_or_renew(&renewed, new, DURATION, 0).unwrap();
         assert_eq!(next["spec"]["leaseTransitions"], 8);
         // A restored store counts from below; nodes refuse it by its counter.
-        let older = written(&next, start(2, 3), DURATION, 0).unwrap();
+        let older = acquire_or_renew(&next, start(2, 3), DURATION, 0).unwrap();
         assert_eq!(older["spec"]["leaseTransitions"], 9);
     }
 }

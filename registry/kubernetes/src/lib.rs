@@ -1,17 +1,22 @@
 //! Nodes as pods of a Kubernetes cluster, each with a volume of its own.
 //!
-//! The registry manages pods and claims directly, without a StatefulSet: any node must be removable, and a node whose
-//! machine is gone must be replaced although its pod stays. Labels say what belongs to which node; the registry keeps no
-//! other state about them. See `observe.rs` for what counts as the end of a node and of its process.
+//! The registry manages pods and volume claims directly, without a StatefulSet: any node must be
+//! removable, and a node whose machine is gone must be replaced although its pod stays. Labels say
+//! which object belongs to which node, and the registry keeps no other state about the objects.
+//! `observe.rs` defines when a node and its process count as ended.
 //!
-//! - A volume is used by one process: a pod is made only when the last one has terminated.
-//! - A node has the image of its upgrade, which an annotation of the pod names; without one it has that of the settings.
-//! - Nothing is deleted by force. A pod on a machine that does not answer is left alone, with the role `retired`; when the
-//!   machine returns, its node follows the chain without a seat until its data is removed.
-//! - The registry's own stops are evictions, and so count against the disruption budget like any drain.
+//! - Only one process uses a volume: a pod is created only after the previous one has terminated.
+//! - An upgraded node runs the image that an annotation of its pod names. Any other node runs the
+//!   configured image.
+//! - Nothing is deleted by force. A pod on an unreachable machine is left alone, and gets the role
+//!   `retired`. When the machine returns, the node follows the chain without a seat until its data
+//!   is removed.
+//! - The registry stops pods by eviction, so its stops count against the disruption budget like any
+//!   drain.
 //!
-//! Deviations: a process cannot be killed from outside of its pod, so `kill` deletes the pod with the shortest grace
-//! period. The key in the data of a removed node stays while its pod is left alone.
+//! Deviations from the contract of [`Runtime`]: a process cannot be killed from outside its pod, so
+//! `kill` deletes the pod with the shortest grace period. The key of a removed node stays in its
+//! volume for as long as its pod is left alone.
 
 mod backup;
 mod blocked;
@@ -65,8 +70,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::{
     cluster::{CLAIMS, CONFIG_MAPS, Cluster, ClusterError, Listed, PODS, SECRETS},
-    objects::{GRACE_S, NODE, Role, avoiding, deletion, eviction, is_placed, role},
-    observe::{Process, Start, identity, is_deleted, is_retired, process},
+    objects::{GRACE_S, NODE, Role, avoiding_machines, deletion, eviction, is_placed, role_patch},
+    observe::{Process, StartPlan, is_deleted, is_retired, name_and_uid, pod_name, process},
 };
 pub use backup::{BackupFiles, read_backup};
 pub use check::{Report, check};
@@ -76,14 +81,15 @@ pub use lease::{Lease, Renewal};
 pub use template::{PodTemplate, PodTemplateError};
 pub use volumes::parse_quantity;
 
-/// Time after which a pod that is being stopped must have ended: its grace period, and what the kubelet needs.
+/// Time in which a stopping pod must end: its grace period, plus a margin for the kubelet.
 const STOP_TIMEOUT: Duration = Duration::from_secs(GRACE_S as u64 + 5);
 /// Time in which an earlier pod must free the volume before a start fails, and is tried again.
-const FREE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time in which the disruption budget must allow a stop: the budget is lowered a moment after the rules allow it.
+const VOLUME_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time in which the disruption budget must allow an eviction. The budget is lowered a moment after
+/// the registry's rules allow the stop.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which a pod is looked at that is about to end.
-const POLL: Duration = Duration::from_millis(250);
+/// Interval at which a pod is polled while it is about to end.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time in which a machine must answer for its pod's address.
 const MACHINE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shortest grace period; 0 would remove the pod without asking its machine.
@@ -92,10 +98,10 @@ const KILL_GRACE_S: u32 = 1;
 /// Settings of pods.
 #[derive(Clone, Debug)]
 pub struct KubernetesOptions {
-    /// Address of an API server without authentication, such as that of `kubectl proxy`; `None`: the one of the
-    /// ServiceAccount.
+    /// Address of an API server that needs no authentication, such as `kubectl proxy`. If `None`,
+    /// the API server of the ServiceAccount is used.
     pub api: Option<String>,
-    /// Namespace; `None`: that of the ServiceAccount.
+    /// Namespace of all objects. If `None`, the namespace of the ServiceAccount is used.
     pub namespace: Option<String>,
     /// Image of nodes.
     pub image: String,
@@ -103,13 +109,13 @@ pub struct KubernetesOptions {
     pub storage_class: Option<String>,
     /// Size of a volume, such as `10Gi`.
     pub storage_size: String,
-    /// Size up to which volumes are expanded, bytes; `None`: they are not.
+    /// Size in bytes up to which volumes are expanded. `None` disables expansion.
     pub storage_limit: Option<u64>,
     /// Access mode of volumes.
     pub access_mode: String,
     /// Memory of a pod, such as `512Mi`.
     pub memory: String,
-    /// Most processors of a pod.
+    /// CPU limit of a pod.
     pub cpus: Option<f64>,
     /// Whether pods may have IPv6 addresses.
     pub ipv6: bool,
@@ -117,15 +123,15 @@ pub struct KubernetesOptions {
     pub assigned_user_ids: bool,
     /// Prefix of all names.
     pub prefix: String,
-    /// Random name of the store: identifies what this registry made.
+    /// Random id of the registry's store, which marks the objects that this registry created.
     pub store_id: String,
     /// URL at which pods reach this registry.
     pub registry_url: String,
     /// Derives the token of each node.
     pub tokens: TokenDerivationKey,
-    /// Further environment of nodes.
+    /// Additional environment variables of nodes.
     pub environment: Vec<(String, String)>,
-    /// The names of those variables whose values have credentials. Pods get them from their Secret.
+    /// Names of the variables that contain credentials. Pods get their values from a Secret.
     pub secret_variables: BTreeSet<String>,
     /// Files that node settings name; each node's Secret holds a copy.
     pub files: Vec<NodeFile>,
@@ -138,14 +144,13 @@ struct Inner {
     cluster: Cluster,
     /// Pods by name, as the watch last showed them.
     pods: Mutex<BTreeMap<String, Pod>>,
-    /// Zones of machines, as far as this process may read them.
-    zones: Mutex<BTreeMap<String, Option<Zone>>>,
-    /// Version of the policy API; `None` inside: the cluster has none.
-    policy: OnceCell<Option<&'static str>>,
-    /// Whether the Role was found to be complete, and no call was forbidden since.
+    /// The zone label of each machine by name; `None` if the label is missing or cannot be read.
+    machine_zones: Mutex<BTreeMap<String, Option<Zone>>>,
+    /// Version of the policy API. Holds `None` if the cluster lacks that API.
+    policy_version: OnceCell<Option<&'static str>>,
+    /// Whether the registry's RBAC Role was found complete, and no call has been forbidden since.
     has_rights: AtomicBool,
-    /// Whether this process has listed the pods before.
-    has_listed: AtomicBool,
+    has_listed_pods: AtomicBool,
     changes: mpsc::Sender<RuntimeChange>,
 }
 
@@ -156,7 +161,8 @@ pub struct KubernetesRuntime {
 }
 
 impl KubernetesRuntime {
-    /// Returns a runtime that reports what happens through `changes`. Must be called inside a tokio runtime.
+    /// Returns a runtime that reports changes of pods through `changes`. Must be called inside a
+    /// tokio runtime.
     ///
     /// # Errors
     /// When this process has no ServiceAccount and no address of an API server.
@@ -169,12 +175,13 @@ impl KubernetesRuntime {
             options,
             cluster,
             pods: Mutex::default(),
-            zones: Mutex::default(),
-            policy: OnceCell::new(),
+            machine_zones: Mutex::default(),
+            policy_version: OnceCell::new(),
             has_rights: AtomicBool::new(false),
-            has_listed: AtomicBool::new(false),
+            has_listed_pods: AtomicBool::new(false),
             changes: changes.clone(),
         });
+
         let watcher = tokio::spawn(watch::run(Arc::clone(&inner), changes));
         Ok(Self {
             inner,
@@ -184,9 +191,9 @@ impl KubernetesRuntime {
 }
 
 impl Inner {
-    /// Returns the pods of a node as the API server has them now, those that were left alone included.
+    /// Fetches the pods of a node from the API server, including retired ones.
     async fn pods_of(&self, node: &NodeId) -> Result<Vec<Pod>, ClusterError> {
-        let labels = format!("{},{NODE}={node}", self.options.pods());
+        let labels = format!("{},{NODE}={node}", self.options.pod_selector());
         let listed: Listed<Pod> = self.cluster.list(PODS, &labels).await?;
         Ok(listed.items)
     }
@@ -198,46 +205,55 @@ impl Inner {
 
     async fn list(&self) -> Result<Vec<ListedInstance>, ClusterError> {
         self.check_rights().await?;
-        let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
+
+        let pods: Listed<Pod> = self
+            .cluster
+            .list(PODS, &self.options.pod_selector())
+            .await?;
         let claims = self.claims().await?;
-        let store = &self.options.store_id;
-        let mut found = observe::instances(&pods.items, &claims, store);
+        let mut instances = observe::instances(&pods.items, &claims, &self.options.store_id);
+
         self.read_zones(&pods.items).await;
-        for found in &mut found {
-            self.locate(found, &pods.items);
+        for instance in &mut instances {
+            self.locate(instance, &pods.items);
         }
-        if !self.has_listed.swap(true, Ordering::Relaxed) {
+
+        let is_first_listing = !self.has_listed_pods.swap(true, Ordering::Relaxed);
+        if is_first_listing {
             self.delete_blocked(&pods.items, &claims).await;
         }
         self.report_blocked(&claims);
-        Ok(found)
+        Ok(instances)
     }
 
-    /// Deletes the pods that never started under an earlier process, whose settings may have been corrected since.
+    /// Deletes the pods that an earlier registry process created and that never started. The
+    /// settings that blocked them may have been corrected since.
     async fn delete_blocked(&self, pods: &[Pod], claims: &[PersistentVolumeClaim]) {
         for pod in pods {
             if blocked::fault(pod, claims, Timestamp::now()).is_some()
                 && let Err(error) = self.delete(pod, GRACE_S).await
             {
-                tracing::warn!(pod = identity(pod).0, %error, "cannot delete a pod that failed to start");
+                tracing::warn!(pod = pod_name(pod), %error, "cannot delete a pod that failed to start");
             }
         }
     }
 
-    /// Reports for each pod whether it is blocked. Uses the watch's copies, so that no report overtakes a newer one.
+    /// Reports for each pod whether it is blocked from starting. Uses the watch's copies of the
+    /// pods, so that an outdated report cannot follow a newer one.
     fn report_blocked(&self, claims: &[PersistentVolumeClaim]) {
         let now = Timestamp::now();
         for pod in self.pods.lock().values() {
             if let Some(change) = blocked::report(pod, blocked::fault(pod, claims, now)) {
-                // The receiver is waiting for this listing. If its queue is full, the next listing reports again.
+                // Do not wait for room in the queue, because the receiver is waiting for this
+                // listing. If the queue is full, the next listing reports again.
                 let _ = self.changes.try_send(change);
             }
         }
     }
 
-    /// Returns the uid of the ConfigMap that owns the pods, and creates it if necessary. Not cached: the garbage collector
-    /// deletes every object that names the uid of a deleted one.
-    async fn owner(&self) -> Result<String, ClusterError> {
+    /// Returns the uid of the ConfigMap that owns the pods, and creates it if necessary. The uid is
+    /// not cached, because the garbage collector deletes every object whose owner has been deleted.
+    async fn owner_uid(&self) -> Result<String, ClusterError> {
         let name = self.options.owner_name();
         let mut owner = self.cluster.get(CONFIG_MAPS, &name).await;
         if owner.as_ref().is_err_and(ClusterError::is_missing) {
@@ -250,15 +266,17 @@ impl Inner {
                 created => created,
             };
         }
+
         let metadata = &owner?["metadata"];
-        match metadata["deletionTimestamp"].is_null() {
-            true => Ok(metadata["uid"].as_str().unwrap_or_default().to_owned()),
-            false => Err(ClusterError::OwnerDeleted { name }),
+        if metadata["deletionTimestamp"].is_null() {
+            Ok(metadata["uid"].as_str().unwrap_or_default().to_owned())
+        } else {
+            Err(ClusterError::OwnerDeleted { name })
         }
     }
 
     async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
             let pods = self.pods_of(&spec.node).await?;
             let release = observe::release_to_start(
@@ -266,71 +284,84 @@ impl Inner {
                 spec.spawn_attempt,
                 spec.program_path_or_image.as_deref(),
             );
-            match observe::start(&pods, spec.spawn_attempt, release) {
-                Start::Keep(pod) => {
+
+            match observe::plan_start(&pods, spec.spawn_attempt, release) {
+                StartPlan::Keep(pod) => {
                     if is_retired(pod) {
-                        let follower = role(Role::Other, None);
-                        let name = identity(pod).0;
+                        let follower = role_patch(Role::Follower, None);
+                        let name = pod_name(pod);
                         self.cluster.patch(PODS, name, &follower).await?;
                     }
                     return Ok(observe::instance(pod, spec.node.clone()));
                 }
-                Start::Blocked(pod) => {
-                    let pod = identity(pod).0.to_owned();
+                StartPlan::Blocked(pod) => {
+                    let pod = pod_name(pod).to_owned();
                     return Err(ClusterError::MayRun { pod });
                 }
-                Start::Free(busy) => {
+                StartPlan::StopFirst(busy) => {
                     for pod in busy.iter().filter(|pod| !is_deleted(pod)) {
                         self.delete(pod, GRACE_S).await?;
                     }
-                    if begin.elapsed() >= FREE_TIMEOUT {
-                        let pod = busy.first().map(|pod| identity(pod).0.to_owned());
+
+                    if started_at.elapsed() >= VOLUME_RELEASE_TIMEOUT {
+                        let pod = busy.first().map(|pod| pod_name(pod).to_owned());
                         let pod = pod.unwrap_or_default();
                         return Err(ClusterError::StillRuns { pod });
                     }
-                    sleep(POLL).await;
+                    sleep(POLL_INTERVAL).await;
                 }
-                Start::Make { generation, remove } => {
-                    for pod in remove {
+                StartPlan::Create {
+                    generation,
+                    ended_pods,
+                } => {
+                    for pod in ended_pods {
                         self.delete(pod, GRACE_S).await?;
                     }
+
                     let spec = SpawnSpec {
                         spawn_attempt: generation,
                         program_path_or_image: release.map(str::to_owned),
                         ..spec.clone()
                     };
-                    return self.make(&spec).await;
+                    return self.create_instance(&spec).await;
                 }
             }
         }
     }
 
-    /// Makes volume, token and pod of a node.
-    async fn make(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
+    /// Creates a node's volume claim unless it exists, then its Secret and its pod.
+    async fn create_instance(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
         let node = &spec.node;
-        let owner = &self.owner().await?;
+        let owner = &self.owner_uid().await?;
         let mut pod = self.options.pod(spec, owner, &self.options.digest());
+
         let claim = volumes::new_claim(&self.cluster, &self.options, node).await?;
         let claim = match self.cluster.create(CLAIMS, &claim).await {
             Err(error) if error.is_taken() => {
                 let name = self.options.claim_name(node);
                 self.cluster.get(CLAIMS, &name).await?
             }
-            made => made?,
+            created => created?,
         };
-        // A volume may be tied to its machine, and a pod that avoids that would never start.
+
+        // Restrict scheduling only while the volume has no place yet. A volume may be tied to its
+        // machine, and a pod that must avoid that machine would never start.
         if !is_placed(&claim) {
-            let others: Vec<Pod> = self.pods.lock().values().cloned().collect();
-            let reserved = self.hosts_named(spec.zone_under_maintenance.as_ref());
-            let mut avoided = machines::unreachable(&others).await;
-            avoided.extend(reserved.iter().map(String::as_str));
-            pod = avoiding(pod, &avoided);
-            pod = objects::outside(pod, spec.zone_under_maintenance.as_ref());
+            let other_pods: Vec<Pod> = self.pods.lock().values().cloned().collect();
+            let under_maintenance =
+                self.unlabelled_machines_in(spec.zone_under_maintenance.as_ref());
+            let mut avoided = machines::unreachable(&other_pods).await;
+            avoided.extend(under_maintenance.iter().map(String::as_str));
+
+            pod = avoiding_machines(pod, &avoided);
+            pod = objects::avoiding_zone(pod, spec.zone_under_maintenance.as_ref());
         }
+
         self.write_token(node, owner).await?;
-        let made = self.cluster.create(PODS, &pod).await?;
-        let text = |name: &str| made["metadata"][name].as_str().unwrap_or_default();
-        let (name, uid) = (text("name"), text("uid"));
+        let created = self.cluster.create(PODS, &pod).await?;
+
+        let name = created["metadata"]["name"].as_str().unwrap_or_default();
+        let uid = created["metadata"]["uid"].as_str().unwrap_or_default();
         Ok(Instance {
             node: node.clone(),
             spawn_attempt: spec.spawn_attempt,
@@ -343,12 +374,12 @@ impl Inner {
         })
     }
 
-    /// Asks for the end of a pod, whatever the disruption budget says.
+    /// Requests the deletion of a pod, regardless of the disruption budget.
     async fn delete(&self, pod: &Pod, grace_s: u32) -> Result<(), ClusterError> {
-        let (name, uid) = identity(pod);
+        let (name, uid) = name_and_uid(pod);
         let options = deletion(uid, grace_s);
         match self.cluster.delete(PODS, name, &options).await {
-            // A later pod has this name.
+            // The uid does not match: the pod is gone, and a later pod has its name.
             Err(ClusterError::Conflict { .. }) => Ok(()),
             deleted => deleted,
         }
@@ -361,30 +392,32 @@ impl Inner {
             return Ok(None);
         }
         let pod = self.cluster.pod(name).await?;
-        Ok(pod.filter(|pod| identity(pod).1 == uid))
+        Ok(pod.filter(|pod| name_and_uid(pod).1 == uid))
     }
 
     async fn stop(&self, instance: &Instance) -> Result<(), ClusterError> {
         let Some(pod) = self.pod(instance).await? else {
             return Ok(());
         };
-        let (name, uid) = identity(&pod);
+        let (name, uid) = name_and_uid(&pod);
+
         if process(&pod).may_run() && !machines::answers(&pod, MACHINE_TIMEOUT).await {
             tracing::warn!(
                 node = %instance.node,
                 pod = name,
                 "the host of pod {name} is unreachable; keeping the pod and its data"
             );
-            return self.leave_alone(name).await;
+            return self.mark_retired(name).await;
         }
-        if process(&pod) == Process::Runs {
+
+        if process(&pod) == Process::Running {
             let policy = self.policy().await?.unwrap_or("v1");
             let eviction = eviction(policy, name, uid);
-            let begin = Instant::now();
+            let started_at = Instant::now();
             loop {
                 match self.cluster.evict(name, &eviction).await {
-                    Err(ClusterError::BudgetUsedUp) if begin.elapsed() < BUDGET_TIMEOUT => {
-                        sleep(POLL).await;
+                    Err(ClusterError::BudgetUsedUp) if started_at.elapsed() < BUDGET_TIMEOUT => {
+                        sleep(POLL_INTERVAL).await;
                     }
                     evicted => break evicted?,
                 }
@@ -392,42 +425,44 @@ impl Inner {
         } else {
             self.delete(&pod, GRACE_S).await?;
         }
+
         self.wait_for_end(instance).await
     }
 
-    /// Marks a pod as one that its registry no longer counts, and does not stop.
-    async fn leave_alone(&self, pod: &str) -> Result<(), ClusterError> {
-        let retired = role(Role::Retired, None);
+    /// Labels a pod as `retired`: the registry neither counts it as an instance nor stops it.
+    async fn mark_retired(&self, pod: &str) -> Result<(), ClusterError> {
+        let retired = role_patch(Role::Retired, None);
         self.cluster.patch(PODS, pod, &retired).await.map(drop)
     }
 
     async fn wait_for_end(&self, instance: &Instance) -> Result<(), ClusterError> {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         while let Some(pod) = self.pod(instance).await? {
             if !process(&pod).may_run() {
                 break;
             }
-            if begin.elapsed() >= STOP_TIMEOUT {
-                let pod = identity(&pod).0.to_owned();
+            if started_at.elapsed() >= STOP_TIMEOUT {
+                let pod = pod_name(&pod).to_owned();
                 return Err(ClusterError::StillRuns { pod });
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Removes the pods of a node that have ended; returns whether its volume is left.
+    /// Deletes the ended pods of a node, and retires the pods whose process is in an unknown state.
+    /// Returns whether the node's volume still exists.
     async fn retire(&self, node: &NodeId) -> Result<bool, RuntimeFault> {
         for pod in self.pods_of(node).await? {
             if is_retired(&pod) {
                 continue;
             }
             if process(&pod) == Process::Unknown {
-                self.leave_alone(identity(&pod).0).await?;
+                self.mark_retired(pod_name(&pod)).await?;
                 continue;
             }
             if process(&pod).may_run() {
-                let instance = format!("pod {}", identity(&pod).0);
+                let instance = format!("pod {}", pod_name(&pod));
                 return Err(RuntimeFault::Running { instance });
             }
             self.delete(&pod, GRACE_S).await?;
@@ -443,13 +478,14 @@ impl Inner {
         }
     }
 
-    /// Removes everything of a node. On a machine that is gone this happens when the machine returns: until then the API
-    /// server keeps the pod, and the claim while a pod uses it.
+    /// Deletes all objects of a node. If its machine is gone, the deletion completes only when the
+    /// machine returns. Until then the API server keeps the pod, and the claim that the pod uses.
     async fn erase(&self, node: &NodeId) -> Result<(), ClusterError> {
         readers::remove(self, node).await?;
         for pod in self.pods_of(node).await? {
             self.delete(&pod, GRACE_S).await?;
         }
+
         let options = serde_json::json!({ "apiVersion": "v1", "kind": "DeleteOptions" });
         let claim = self.options.claim_name(node);
         self.cluster.delete(CLAIMS, &claim, &options).await?;
@@ -479,17 +515,19 @@ impl Runtime for KubernetesRuntime {
         .boxed()
     }
 
-    /// The image is pulled when a pod needs it: whether it exists is not known before.
+    /// Accepts any name. Whether an image exists is not known until it is pulled for a pod.
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
         ready(Ok(name.to_owned())).boxed()
     }
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let tried = check::try_node(&self.inner.cluster, &self.inner.options, release).await;
-            let checked = tried.into_iter().try_for_each(|(_, answer)| answer);
-            let checked = checked.inspect_err(|error| self.inner.note(error));
-            checked.map_err(|error| Attempt::Check.failed(error))
+            check::try_node(&self.inner.cluster, &self.inner.options, release)
+                .await
+                .into_iter()
+                .try_for_each(|(_, answer)| answer)
+                .inspect_err(|error| self.inner.note(error))
+                .map_err(|error| Attempt::Check.failed(error))
         }
         .boxed()
     }
@@ -572,8 +610,8 @@ impl Runtime for KubernetesRuntime {
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let emptied = Box::pin(self.inner.empty_key(node)).await;
-            emptied.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
+            let destroyed = Box::pin(self.inner.destroy_key_in_volume(node)).await;
+            destroyed.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()
     }

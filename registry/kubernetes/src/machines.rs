@@ -1,5 +1,7 @@
-//! Which machines answer. Kubernetes takes 40 s or more to notice a machine that is gone, and schedules pods onto it until
-//! then. A replacement starts after 15 s, so the registry keeps it off such a machine itself.
+//! Probes which machines are reachable.
+//!
+//! Kubernetes takes 40 s or more to notice that a machine is gone, and schedules pods onto it until
+//! then. A replacement node starts after 15 s, so the registry itself keeps it off such a machine.
 
 use std::{collections::BTreeSet, io::ErrorKind, time::Duration};
 
@@ -12,12 +14,12 @@ use super::{
     observe::{Process, process},
 };
 
-/// Time in which a machine must answer to get a new node: more than a round trip around the globe. Each replacement
-/// after the loss of a machine waits this long.
+/// Time in which a machine must answer to be eligible for a new node: more than a round trip around
+/// the globe. After the loss of a machine, each replacement is delayed by this long.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether the machine of a pod answers for its address: a connection that is refused was refused by a machine that
-/// lives. A pod without an address has none that could be silent.
+/// Returns whether a pod's machine answers at the pod's address. A refused connection counts as an
+/// answer, because only a live machine can refuse. A pod without an address counts as reachable.
 pub(super) async fn answers(pod: &Pod, within: Duration) -> bool {
     let Some(ip) = pod
         .status
@@ -26,6 +28,7 @@ pub(super) async fn answers(pod: &Pod, within: Duration) -> bool {
     else {
         return true;
     };
+
     match timeout(within, TcpStream::connect((ip, HTTP_PORT))).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
@@ -33,10 +36,11 @@ pub(super) async fn answers(pod: &Pod, within: Duration) -> bool {
     }
 }
 
-/// Returns the names of the machines that answer for none of these pods, although Kubernetes shows them as running.
+/// Returns the names of the machines on which none of `pods` answers, although Kubernetes shows
+/// the pods as running.
 pub(super) async fn unreachable(pods: &[Pod]) -> BTreeSet<&str> {
     let mut probes = Vec::new();
-    for pod in pods.iter().filter(|pod| process(pod) == Process::Runs) {
+    for pod in pods.iter().filter(|pod| process(pod) == Process::Running) {
         if let Some(machine) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) {
             probes.push(async move { (machine, answers(pod, PLACEMENT_TIMEOUT).await) });
         }
@@ -44,17 +48,22 @@ pub(super) async fn unreachable(pods: &[Pod]) -> BTreeSet<&str> {
     silent(&join_all(probes).await)
 }
 
-/// Returns the machines without an answer. If none answers, the registry's own network is the likelier cause: none counts.
+/// Returns the machines that answered no probe, given each probe's machine and whether it answered.
+/// If no machine answered, returns none, because the registry's own network is the likelier cause.
 fn silent<'a>(probes: &[(&'a str, bool)]) -> BTreeSet<&'a str> {
-    let machines = |answered: bool| -> BTreeSet<&'a str> {
-        let found = probes.iter().filter(|probe| probe.1 == answered);
-        found.map(|probe| probe.0).collect()
+    let machines_with_outcome = |outcome: bool| -> BTreeSet<&'a str> {
+        probes
+            .iter()
+            .filter(|(_, has_answered)| *has_answered == outcome)
+            .map(|(machine, _)| *machine)
+            .collect()
     };
-    let alive = machines(true);
-    match alive.is_empty() {
-        true => BTreeSet::new(),
-        false => &machines(false) - &alive,
+
+    let alive = machines_with_outcome(true);
+    if alive.is_empty() {
+        return BTreeSet::new();
     }
+    &machines_with_outcome(false) - &alive
 }
 
 #[cfg(test)]

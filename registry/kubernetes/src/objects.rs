@@ -1,5 +1,5 @@
-//! The objects that are sent to the API server, as pure functions. `objects/*.json` shows each of them; they hold to the
-//! restricted profile of Pod Security.
+//! Pure functions that build the objects that are sent to the API server. `objects/*.json` has an
+//! example of each. Pods comply with the `restricted` profile of the Pod Security Standards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ const NETWORK: &str = "network";
 pub(super) const NODE: &str = "node";
 /// Label with the store of the registry that made an object.
 pub(super) const STORE: &str = "store";
-/// Label with the number of the start for which a pod was made.
+/// Label with the spawn attempt for which a pod was created.
 pub(super) const GENERATION: &str = "generation";
 /// Annotation with the image that a pod was made with, if it is not that of the settings.
 pub(super) const RELEASE: &str = "release";
@@ -53,7 +53,7 @@ pub(super) const HTTP_PORT: u16 = 8_080;
 const RPC_PORT: u16 = 8_545;
 /// User and group of the images.
 const USER_ID: u32 = 65_532;
-/// Part of a processor that a pod requests, thousandths: a node at rest uses less.
+/// The CPU request of a pod. An idle node uses less.
 const REQUESTED_MILLICPUS: u32 = 100;
 /// Time that a process has to end after SIGTERM: twice what a node takes at most.
 pub(super) const GRACE_S: u32 = 15;
@@ -62,14 +62,14 @@ const TOKEN: &str = "join_token";
 /// Where a pod mounts its Secret.
 const SECRET_DIR: &str = "/join";
 
-/// What the label `role` says.
+/// The value of a pod's `role` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// The node votes: the disruption budget counts it.
     Validator,
     /// The node has no seat.
-    Other,
-    /// The registry has removed the node, and its machine did not answer: the pod is left alone.
+    Follower,
+    /// The registry removed the node while its machine was unreachable, and leaves the pod alone.
     Retired,
 }
 
@@ -77,13 +77,14 @@ impl Role {
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Validator => "validator",
-            Self::Other => "follower",
+            Self::Follower => "follower",
             Self::Retired => "retired",
         }
     }
 }
 
-/// Returns a variable that a container gets from a Secret. Far more people may read pods than Secrets.
+/// Returns an environment variable whose value comes from a Secret. Credentials stay out of the
+/// pod's specification, because far more people may read pods than Secrets.
 fn from_secret(name: &str, secret: &str, key: &str) -> Value {
     json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": secret, "key": key } } })
 }
@@ -102,11 +103,11 @@ impl KubernetesOptions {
     }
 
     /// Returns the selector of all pods of nodes.
-    pub(super) fn pods(&self) -> String {
+    pub(super) fn pod_selector(&self) -> String {
         format!("{},{}={}", self.selector(), COMPONENT.0, COMPONENT.1)
     }
 
-    /// Returns the name of the ConfigMap that owns the pods, and of the lease.
+    /// Returns the name of the ConfigMap that owns the pods.
     pub(super) fn owner_name(&self) -> String {
         format!("axolotl-{}", self.store_id)
     }
@@ -131,7 +132,8 @@ impl KubernetesOptions {
         format!("{}{node}-token", self.prefix)
     }
 
-    /// Returns the name of the Secret with the registry's back-up: one for each network, whatever the store.
+    /// Returns the name of the Secret with the registry's backup: one for each network, whatever
+    /// the store.
     pub(super) fn backup_name(&self) -> String {
         format!("{}registry-backup", self.prefix)
     }
@@ -166,7 +168,8 @@ impl KubernetesOptions {
         }])
     }
 
-    /// Returns the claim of a node's volume. Nobody owns it: data survives whatever is deleted.
+    /// Returns the claim of a node's volume. The claim has no owner, so the data survives the
+    /// deletion of any other object.
     pub(super) fn claim(&self, node: &NodeId) -> Value {
         let mut spec = json!({
             "accessModes": [self.access_mode],
@@ -205,7 +208,8 @@ impl KubernetesOptions {
         })
     }
 
-    /// Returns the Secret with the registry's back-up. Nobody owns it: it must outlive what it describes.
+    /// Returns the Secret with the registry's backup. The Secret has no owner, because it must
+    /// outlive the objects that it describes.
     pub(super) fn backup(&self, files: &BackupFiles) -> Value {
         let encode = |text: &String| ByteString(text.clone().into_bytes());
         let data: BTreeMap<&String, ByteString> = files
@@ -221,14 +225,12 @@ impl KubernetesOptions {
         })
     }
 
-    /// Returns the pod for one start of a node; `owner` is the uid of the ConfigMap, `digest` that of the settings.
-    pub(super) fn pod(&self, spec: &SpawnSpec, owner: &str, digest: &str) -> Value {
+    /// Returns the environment variables of a node's container.
+    fn container_environment(&self, spec: &SpawnSpec) -> Vec<Value> {
         let node = &spec.node;
-        let mut labels = self.labels_of(node);
-        labels[COMPONENT.0] = json!(COMPONENT.1);
-        labels[GENERATION] = json!(spec.spawn_attempt.to_string());
-        labels[ROLE] = json!(Role::Other.as_str());
-        // Not `::`: there libp2p accepts only IPv6, and a dual-stack pod may advertise its IPv4 address.
+
+        // Do not listen on `::`, where libp2p accepts only IPv6. A dual-stack pod may advertise its
+        // IPv4 address.
         let listen = if self.ipv6 { "$(POD_IP)" } else { "0.0.0.0" };
         let mut environment = vec![
             json!({
@@ -238,7 +240,8 @@ impl KubernetesOptions {
             json!({ "name": "ADVERTISE_ADDR", "value": "$(POD_IP)" }),
             json!({ "name": "BIND_ADDR", "value": listen }),
         ];
-        let own = [
+
+        let runtime_settings = [
             ("NODE_ID", node.to_string()),
             ("IS_LEADER", spec.is_first_genesis_validator.to_string()),
             ("ROLE", spec.role().to_owned()),
@@ -251,23 +254,38 @@ impl KubernetesOptions {
             ("END_MESSAGE_FILE", "/dev/termination-log".to_owned()),
         ]
         .map(|(name, value)| (name.to_owned(), value));
-        let files = self.files.iter().map(|file| {
+        let file_settings = self.files.iter().map(|file| {
             let path = format!("{SECRET_DIR}/{}", file.name());
             (file.setting.clone(), path)
         });
-        let all = own
+        let settings = runtime_settings
             .into_iter()
             .chain(node_settings(spec, &self.environment))
-            .chain(files);
-        for (name, value) in all {
+            .chain(file_settings);
+
+        for (name, value) in settings {
             if self.secret_variables.contains(&name) {
                 environment.push(from_secret(&name, &self.secret_name(node), &name));
                 continue;
             }
-            // The kubelet expands `$(NAME)`, and reduces `$$` to `$`.
+
+            // Escape `$`, because the kubelet expands `$(NAME)` and reduces `$$` to `$`.
             let value = value.replace('$', "$$");
             environment.push(json!({ "name": name, "value": value }));
         }
+        environment
+    }
+
+    /// Returns the pod for one start of a node. `owner` is the uid of the owning ConfigMap, and
+    /// `digest` is the digest of the settings.
+    pub(super) fn pod(&self, spec: &SpawnSpec, owner: &str, digest: &str) -> Value {
+        let node = &spec.node;
+        let mut labels = self.labels_of(node);
+        labels[COMPONENT.0] = json!(COMPONENT.1);
+        labels[GENERATION] = json!(spec.spawn_attempt.to_string());
+        labels[ROLE] = json!(Role::Follower.as_str());
+
+        let environment = self.container_environment(spec);
         let spread = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|key| {
             json!({
                 "maxSkew": 1,
@@ -278,14 +296,17 @@ impl KubernetesOptions {
                 },
             })
         });
-        // A pod on a machine that is gone stays: when the machine returns, its data may be what is needed.
-        let stays = ["not-ready", "unreachable"].map(|taint| {
+
+        // These tolerations keep Kubernetes from evicting a pod whose machine is gone. When the
+        // machine returns, the node's data may be needed.
+        let tolerations = ["not-ready", "unreachable"].map(|taint| {
             json!({
                 "key": format!("node.kubernetes.io/{taint}"),
                 "operator": "Exists",
                 "effect": "NoExecute",
             })
         });
+
         let mut object = json!({
             "apiVersion": "v1",
             "kind": "Pod",
@@ -295,15 +316,17 @@ impl KubernetesOptions {
                 "annotations": { SETTINGS: digest },
                 "ownerReferences": self.owned_by(owner),
             },
-            "spec": self.restricted(&self.claim_name(node)),
+            "spec": self.base_pod_spec(&self.claim_name(node)),
         });
+
         let pod = &mut object["spec"];
         pod["topologySpreadConstraints"] = json!(spread);
-        pod["tolerations"] = json!(stays);
+        pod["tolerations"] = json!(tolerations);
         let secret = json!({ "secretName": self.secret_name(node), "defaultMode": 0o440 });
         if let Some(volumes) = pod["volumes"].as_array_mut() {
             volumes.push(json!({ "name": "join", "secret": secret }));
         }
+
         let container = &mut pod["containers"][0];
         if let Some(image) = &spec.program_path_or_image {
             container["image"] = json!(image);
@@ -315,7 +338,8 @@ impl KubernetesOptions {
             { "name": "http", "containerPort": HTTP_PORT },
             { "name": "rpc", "containerPort": RPC_PORT },
         ]);
-        // No liveness probe: a long replay is no failure, and the registry replaces a node that hangs.
+        // There is no liveness probe: a long replay of blocks is not a failure, and the registry
+        // replaces a node that hangs.
         container["readinessProbe"] = json!({
             "httpGet": { "path": "/readyz", "port": HTTP_PORT },
             "periodSeconds": 2,
@@ -323,6 +347,7 @@ impl KubernetesOptions {
         if let Some(mounts) = container["volumeMounts"].as_array_mut() {
             mounts.push(json!({ "name": "join", "mountPath": SECRET_DIR, "readOnly": true }));
         }
+
         if let Some(image) = &spec.program_path_or_image {
             object["metadata"]["annotations"][RELEASE] = json!(image);
         }
@@ -330,7 +355,8 @@ impl KubernetesOptions {
         object
     }
 
-    /// Returns the pod that destroys the key in the data of a removed node: only a pod reaches a volume.
+    /// Returns the pod that destroys the key in the volume of a removed node, which only a pod can
+    /// access.
     pub(super) fn key_pod(&self, node: &NodeId, owner: &str) -> Value {
         let mut object = json!({
             "apiVersion": "v1",
@@ -340,8 +366,9 @@ impl KubernetesOptions {
                 "labels": self.labels_of(node),
                 "ownerReferences": self.owned_by(owner),
             },
-            "spec": self.restricted(&self.claim_name(node)),
+            "spec": self.base_pod_spec(&self.claim_name(node)),
         });
+
         let args = ["registry", "kubernetes", "destroy-key", "/data"];
         object["spec"]["containers"][0]["args"] = json!(args);
         self.template.apply(&mut object);
@@ -359,10 +386,12 @@ impl KubernetesOptions {
                 "labels": self.labels_of(node),
                 "ownerReferences": self.owned_by(owner),
             },
-            "spec": self.restricted(&self.claim_name(node)),
+            "spec": self.base_pod_spec(&self.claim_name(node)),
         });
-        // The token of the next registry is another one.
+
+        // A reader is not restarted, because the next registry process requires a different token.
         object["spec"]["restartPolicy"] = json!("Never");
+
         let container = &mut object["spec"]["containers"][0];
         let secret = self.reader_pod_name(node);
         let variable = |(name, value): (&str, String)| match name {
@@ -401,17 +430,18 @@ impl KubernetesOptions {
         format!("{}{node}-key", self.prefix)
     }
 
-    /// Returns the part of a pod's specification that the restricted profile asks for, with one container and the node's
-    /// volume.
-    fn restricted(&self, claim: &str) -> Value {
+    /// Returns the specification that all kinds of pod start from: the settings that the
+    /// `restricted` profile requires, one container, and the node's volume.
+    fn base_pod_spec(&self, claim: &str) -> Value {
         let mut limits = json!({ "memory": self.memory });
-        // No pod may request more than its limit.
-        let mut requested = REQUESTED_MILLICPUS;
+        let mut requested_millicpus = REQUESTED_MILLICPUS;
         if let Some(cpus) = self.cpus {
-            let most = (cpus * 1e3) as u32;
-            limits["cpu"] = json!(format!("{most}m"));
-            requested = requested.min(most);
+            let max_millicpus = (cpus * 1e3) as u32;
+            limits["cpu"] = json!(format!("{max_millicpus}m"));
+            // No pod may request more than its limit.
+            requested_millicpus = requested_millicpus.min(max_millicpus);
         }
+
         let mut security = json!({
             "runAsNonRoot": true,
             "fsGroupChangePolicy": "OnRootMismatch",
@@ -423,6 +453,7 @@ impl KubernetesOptions {
                 security[field] = json!(USER_ID);
             }
         }
+
         json!({
             "restartPolicy": "OnFailure",
             "automountServiceAccountToken": false,
@@ -434,7 +465,7 @@ impl KubernetesOptions {
                 "image": self.image,
                 "imagePullPolicy": "IfNotPresent",
                 "resources": {
-                    "requests": { "cpu": format!("{requested}m"), "memory": self.memory },
+                    "requests": { "cpu": format!("{requested_millicpus}m"), "memory": self.memory },
                     "limits": limits,
                 },
                 "securityContext": {
@@ -467,13 +498,18 @@ impl KubernetesOptions {
     }
 
     /// Returns an event about a pod, with the code of an event of the registry as its reason.
-    pub(super) fn event(&self, pod: (&str, &str), namespace: &str, what: &EventText<'_>) -> Value {
+    pub(super) fn event(
+        &self,
+        pod: (&str, &str),
+        namespace: &str,
+        details: &EventDetails<'_>,
+    ) -> Value {
         let (name, uid) = pod;
         json!({
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {
-                "name": format!("{name}.{:x}", what.id),
+                "name": format!("{name}.{:x}", details.id),
                 "labels": self.labels(),
             },
             "involvedObject": {
@@ -483,29 +519,29 @@ impl KubernetesOptions {
                 "namespace": namespace,
                 "uid": uid,
             },
-            "reason": camel_case(what.code),
-            "message": what.message,
-            "type": if what.is_warning { "Warning" } else { "Normal" },
+            "reason": camel_case(details.code),
+            "message": details.message,
+            "type": if details.is_warning { "Warning" } else { "Normal" },
             "count": 1,
-            "firstTimestamp": what.at,
-            "lastTimestamp": what.at,
+            "firstTimestamp": details.timestamp,
+            "lastTimestamp": details.timestamp,
             "source": { "component": "axolotl-registry" },
         })
     }
 }
 
-/// An event of the registry.
+/// The parts of a registry event that go into a Kubernetes event.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EventText<'a> {
+pub(super) struct EventDetails<'a> {
     pub(super) id: u64,
     pub(super) code: &'a str,
     pub(super) message: &'a str,
     pub(super) is_warning: bool,
     /// RFC 3339, whole seconds.
-    pub(super) at: &'a str,
+    pub(super) timestamp: &'a str,
 }
 
-/// Returns a code as reasons of Kubernetes are written: `crash_loop` becomes `CrashLoop`.
+/// Converts a code to the style of Kubernetes reasons: `crash_loop` becomes `CrashLoop`.
 fn camel_case(code: &str) -> String {
     let capital = |part: &str| {
         let mut letters = part.chars();
@@ -515,7 +551,7 @@ fn camel_case(code: &str) -> String {
     code.split('_').map(capital).collect()
 }
 
-/// Returns the eviction of one pod, and of no later one with its name.
+/// Returns the eviction of a pod. The uid keeps it from affecting a later pod of the same name.
 pub(super) fn eviction(version: &str, pod: &str, uid: &str) -> Value {
     json!({
         "apiVersion": format!("policy/{version}"),
@@ -525,47 +561,51 @@ pub(super) fn eviction(version: &str, pod: &str, uid: &str) -> Value {
     })
 }
 
-/// Returns whether a claim is bound to a volume, or the scheduler has chosen the machine for its volume.
+/// Returns whether a claim is bound to a volume, or the scheduler has chosen the volume's machine.
 pub(super) fn is_placed(claim: &Value) -> bool {
     let machine = &claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"];
     claim["spec"]["volumeName"].is_string() || machine.is_string()
 }
 
-/// Returns a pod that is scheduled onto none of these machines.
-pub(super) fn avoiding(pod: Value, machines: &BTreeSet<&str>) -> Value {
-    // A requirement on a field takes one value; those of a term must all hold.
+/// Adds a node affinity that keeps `pod` off `machines`.
+pub(super) fn avoiding_machines(pod: Value, machines: &BTreeSet<&str>) -> Value {
+    // A requirement on a field takes only one value, so each machine gets its own requirement. All
+    // requirements of a term must hold.
     let not_on = |name| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
     let fields: Vec<Value> = machines.iter().map(not_on).collect();
-    requiring(pod, "matchFields", &fields)
+    with_node_affinity(pod, "matchFields", &fields)
 }
 
-/// Returns a pod that is not scheduled into this zone.
-pub(super) fn outside(pod: Value, zone: Option<&Zone>) -> Value {
+/// Adds a node affinity that keeps `pod` out of `zone`.
+pub(super) fn avoiding_zone(pod: Value, zone: Option<&Zone>) -> Value {
     let not_in = zone
         .map(|zone| json!({ "key": super::zones::LABEL, "operator": "NotIn", "values": [zone] }));
-    requiring(pod, "matchExpressions", not_in.as_slice())
+    with_node_affinity(pod, "matchExpressions", not_in.as_slice())
 }
 
-/// Returns a pod with further requirements of one kind on its machine.
-fn requiring(mut pod: Value, kind: &str, requirements: &[Value]) -> Value {
+/// Adds `requirements` to the node affinity of `pod`, as `matchFields` or `matchExpressions`.
+fn with_node_affinity(mut pod: Value, kind: &str, requirements: &[Value]) -> Value {
     if requirements.is_empty() {
         return pod;
     }
+
     let affinity = &mut pod["spec"]["affinity"]["nodeAffinity"];
     let required = &mut affinity["requiredDuringSchedulingIgnoredDuringExecution"];
-    // Terms are alternatives, so each of the template's gets the requirements.
-    let given = required["nodeSelectorTerms"].as_array().cloned();
-    let mut terms = given.unwrap_or_else(|| vec![json!({})]);
+
+    // Terms are alternatives, so the requirements must be added to each term of the pod template.
+    let existing_terms = required["nodeSelectorTerms"].as_array().cloned();
+    let mut terms = existing_terms.unwrap_or_else(|| vec![json!({})]);
     for term in &mut terms {
-        let mut all = term[kind].as_array().cloned().unwrap_or_default();
-        all.extend_from_slice(requirements);
-        term[kind] = json!(all);
+        let mut combined = term[kind].as_array().cloned().unwrap_or_default();
+        combined.extend_from_slice(requirements);
+        term[kind] = json!(combined);
     }
+
     required["nodeSelectorTerms"] = json!(terms);
     pod
 }
 
-/// Returns the options of the deletion of one pod, and of no later one with its name.
+/// Returns the options for deleting a pod. The uid protects a later pod of the same name.
 pub(super) fn deletion(uid: &str, grace_s: u32) -> Value {
     json!({
         "apiVersion": "v1",
@@ -575,8 +615,8 @@ pub(super) fn deletion(uid: &str, grace_s: u32) -> Value {
     })
 }
 
-/// Returns the change of a pod's labels that says what its node does.
-pub(super) fn role(role: Role, epoch: Option<u64>) -> Value {
+/// Returns the patch that sets a pod's `role` label and, if given, its `epoch` label.
+pub(super) fn role_patch(role: Role, epoch: Option<u64>) -> Value {
     let mut labels = json!({ ROLE: role.as_str() });
     if let Some(epoch) = epoch {
         labels[EPOCH] = json!(epoch.to_string());
@@ -584,22 +624,27 @@ pub(super) fn role(role: Role, epoch: Option<u64>) -> Value {
     json!({ "metadata": { "labels": labels } })
 }
 
-/// Returns the pods whose label `role` has to change, with the new one.
-pub(super) fn due_roles<'a>(
+/// Returns the name and the new role of each pod whose `role` label must change. `pods` yields the
+/// name, node and current label of each pod. A pod keeps its role if it is retired, or if its node
+/// is in neither set.
+pub(super) fn role_changes<'a>(
     pods: impl IntoIterator<Item = (&'a str, &'a NodeId, Option<&'a str>)>,
     validators: &BTreeSet<NodeId>,
-    others: &BTreeSet<NodeId>,
+    non_validators: &BTreeSet<NodeId>,
 ) -> Vec<(String, Role)> {
-    let due = |(pod, node, has): (&str, &NodeId, Option<&str>)| {
-        let role = match (validators.contains(node), others.contains(node)) {
-            (true, _) => Role::Validator,
-            (_, true) => Role::Other,
-            _ => return None,
+    let change = |(pod, node, current): (&str, &NodeId, Option<&str>)| {
+        let role = if validators.contains(node) {
+            Role::Validator
+        } else if non_validators.contains(node) {
+            Role::Follower
+        } else {
+            return None;
         };
-        let is_due = has != Some(role.as_str()) && has != Some(Role::Retired.as_str());
+
+        let is_due = current != Some(role.as_str()) && current != Some(Role::Retired.as_str());
         is_due.then(|| (pod.to_owned(), role))
     };
-    pods.into_iter().filter_map(due).collect()
+    pods.into_iter().filter_map(change).collect()
 }
 
 #[cfg(test)]

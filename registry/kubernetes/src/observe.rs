@@ -1,8 +1,9 @@
 //! What the objects of the API server say about nodes and their processes: pure functions.
 //!
-//! A *node* has ended as soon as anybody says so. Its *process* has ended only when the kubelet says that the container
-//! `terminated`, or when the pod is gone, which the API server confirms after the kubelet did. A phase may be set by a
-//! controller that has not heard the machine for minutes, while the process writes into its volume.
+//! A *node* has ended as soon as any part of Kubernetes says so. Its *process* has ended only when
+//! the kubelet reports the container as `terminated`, or when the pod is gone, which the API server
+//! confirms only after the kubelet has. The pod's phase is no proof: a controller that has lost
+//! contact with the machine for minutes may set it while the process still writes to its volume.
 //!
 //! | the API server shows | node | process |
 //! |---|---|---|
@@ -31,8 +32,8 @@ use k8s_openapi::api::core::v1::{
 
 use super::objects::{CONTAINER, GENERATION, NODE, RELEASE, ROLE, Role, SETTINGS, STORE};
 
-/// Exit code for wrong settings: the pod is made again with the present ones.
-const EXIT_SETTINGS: i32 = 2;
+/// Exit code of a node whose settings are invalid. Its pod is recreated with the current settings.
+const EXIT_INVALID_SETTINGS: i32 = 2;
 /// Values of a pod's `status.reason` that only the kubelet writes, besides `OutOf<resource>`.
 const KUBELET_REASONS: [&str; 6] = [
     "Evicted",
@@ -46,24 +47,25 @@ const KUBELET_REASONS: [&str; 6] = [
 /// State of a pod's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Process {
-    /// It has not started: a machine, an image or a volume is awaited.
+    /// The process has not started, because the pod waits for a machine, an image or a volume.
     Awaited,
-    /// It runs.
-    Runs,
-    /// It ended, and the kubelet starts it again.
-    Restarts {
+    /// The process is running.
+    Running,
+    /// The process has ended, and the kubelet will restart it.
+    Restarting {
         exit: InstanceExit,
-        /// Whether the kubelet waits before that, or would start it with the same wrong settings.
-        in_vain: bool,
+        /// Whether waiting for the restart is pointless: the kubelet is backing off, or would use
+        /// the same invalid settings.
+        is_futile: bool,
     },
-    /// It ended for good, or never ran.
+    /// The process has ended for good, or never ran.
     Ended(InstanceExit),
-    /// The pod counts as ended, and the kubelet has not said that its process did.
+    /// The pod counts as ended, but the kubelet has not confirmed that the process has.
     Unknown,
 }
 
 impl Process {
-    /// Whether the process may use the node's volume, now or without any further order.
+    /// Returns whether the process may be using the node's volume, or may start to by itself.
     pub(super) fn may_run(&self) -> bool {
         !matches!(self, Self::Ended(_))
     }
@@ -71,8 +73,8 @@ impl Process {
     /// Returns how the node ended; `None` while it runs.
     pub(super) fn ended(&self) -> Option<InstanceExit> {
         match self {
-            Self::Awaited | Self::Runs => None,
-            Self::Restarts { exit, .. } | Self::Ended(exit) => Some(exit.clone()),
+            Self::Awaited | Self::Running => None,
+            Self::Restarting { exit, .. } | Self::Ended(exit) => Some(exit.clone()),
             Self::Unknown => Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown)),
         }
     }
@@ -88,7 +90,7 @@ pub(super) fn node(pod: &Pod) -> Option<NodeId> {
     label(pod, NODE)?.parse().ok()
 }
 
-/// Returns the number of the start for which a pod was made.
+/// Returns the spawn attempt for which a pod was created.
 pub(super) fn generation(pod: &Pod) -> u64 {
     let label = label(pod, GENERATION);
     label.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -100,23 +102,28 @@ fn release(pod: &Pod) -> Option<&str> {
     annotations.get(RELEASE).map(String::as_str)
 }
 
-/// Whether a pod runs a node with other settings than those of `digest`. A pod that records none does not.
+/// Returns whether a pod runs a node with settings other than those of `digest`. A pod that records
+/// no digest is not stale.
 pub(super) fn is_stale(pod: &Pod, digest: &str) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
     let recorded = annotations.and_then(|all| all.get(SETTINGS));
-    let is_running = process(pod) == Process::Runs && !is_retired(pod) && !is_deleted(pod);
+    let is_running = process(pod) == Process::Running && !is_retired(pod) && !is_deleted(pod);
     is_running && recorded.is_some_and(|recorded| recorded != digest)
 }
 
-/// Returns name and uid of a pod.
-pub(super) fn identity(pod: &Pod) -> (&str, &str) {
+pub(super) fn pod_name(pod: &Pod) -> &str {
+    pod.metadata.name.as_deref().unwrap_or_default()
+}
+
+/// Returns the name and the uid of a pod.
+pub(super) fn name_and_uid(pod: &Pod) -> (&str, &str) {
     (
-        pod.metadata.name.as_deref().unwrap_or_default(),
+        pod_name(pod),
         pod.metadata.uid.as_deref().unwrap_or_default(),
     )
 }
 
-/// Whether a pod was left alone when its node was removed.
+/// Returns whether a pod was left alone when its node was removed.
 pub(super) fn is_retired(pod: &Pod) -> bool {
     label(pod, ROLE) == Some(Role::Retired.as_str())
 }
@@ -130,7 +137,7 @@ fn container(pod: &Pod) -> Option<&ContainerStatus> {
     statuses.iter().find(|status| status.name == CONTAINER)
 }
 
-/// Whether the container exited with code 0.
+/// Returns whether the container exited with code 0.
 pub(super) fn has_succeeded(pod: &Pod) -> bool {
     let state = container(pod).and_then(|status| status.state.as_ref());
     let end = state.and_then(|state| state.terminated.as_ref());
@@ -145,13 +152,16 @@ pub(super) fn claimant(claim: &PersistentVolumeClaim) -> Option<NodeId> {
 
 /// Returns what Kubernetes says about a pod that does not start.
 pub(super) fn start_fault(code: &str, pod: &Pod, reason: &str, message: Option<&str>) -> Notice {
-    let (name, message) = (identity(pod).0, message.unwrap_or("no details"));
+    let name = pod_name(pod);
+    let message = message.unwrap_or("no details");
     Notice::new(code, format!("pod {name}: {reason}: {message}"))
 }
 
-/// Returns the state of a pod that is over although its container was never seen running. Only the kubelet knows that it
-/// never ran: one that is shutting down, for example, rejects the pods that are still scheduled to it.
-fn unstarted(pod: &Pod) -> Process {
+/// Returns the process state of a pod in a final phase whose container was never seen running.
+///
+/// Only the kubelet can know that the process never ran, so the pod's `reason` must be one that the
+/// kubelet writes. A kubelet that is shutting down, for example, rejects pods scheduled to it.
+fn state_without_start(pod: &Pod) -> Process {
     let status = pod.status.as_ref();
     match status.and_then(|status| status.reason.as_deref()) {
         Some(code) if KUBELET_REASONS.contains(&code) || code.starts_with("OutOf") => {
@@ -163,8 +173,8 @@ fn unstarted(pod: &Pod) -> Process {
     }
 }
 
-/// Whether somebody, not necessarily the kubelet, says that the pod has ended.
-fn is_over(pod: &Pod) -> bool {
+/// Returns whether the pod's phase says that it has ended. Not only the kubelet sets the phase.
+fn has_final_phase(pod: &Pod) -> bool {
     let phase = pod
         .status
         .as_ref()
@@ -177,57 +187,65 @@ pub(super) fn process(pod: &Pod) -> Process {
     let Some(status) = container(pod) else {
         let spec = pod.spec.as_ref();
         let has_machine = spec.is_some_and(|spec| spec.node_name.is_some());
-        return match has_machine {
-            // The status of a container may be late, or never come from a machine that is cut off.
-            true if is_over(pod) => unstarted(pod),
-            false if is_over(pod) || is_deleted(pod) => {
-                Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted))
-            }
-            _ => Process::Awaited,
+
+        return if has_machine && has_final_phase(pod) {
+            // The container's status may arrive late, or never if the machine is cut off.
+            state_without_start(pod)
+        } else if !has_machine && (has_final_phase(pod) || is_deleted(pod)) {
+            Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted))
+        } else {
+            Process::Awaited
         };
     };
+
     let state = status.state.clone().unwrap_or_default();
-    let last = status.last_state.as_ref();
-    let last = last.and_then(|last| last.terminated.as_ref());
     match state {
         ContainerState {
             terminated: Some(end),
             ..
-        } => after(pod, &end, false),
+        } => state_after_exit(pod, &end, false),
         ContainerState {
             waiting: Some(waiting),
             ..
-        } => match last {
-            Some(end) => after(
-                pod,
-                end,
-                waiting.reason.as_deref() == Some("CrashLoopBackOff"),
-            ),
-            None if is_over(pod) => unstarted(pod),
+        } => match previous_termination(status) {
+            Some(end) => {
+                let is_backing_off = waiting.reason.as_deref() == Some("CrashLoopBackOff");
+                state_after_exit(pod, end, is_backing_off)
+            }
+            None if has_final_phase(pod) => state_without_start(pod),
             None => Process::Awaited,
         },
-        _ if is_over(pod) => Process::Unknown,
+        _ if has_final_phase(pod) => Process::Unknown,
         ContainerState {
             running: Some(_), ..
-        } => Process::Runs,
+        } => Process::Running,
         _ => Process::Awaited,
     }
 }
 
+/// Returns how the previous run of a container terminated.
+fn previous_termination(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    status.last_state.as_ref()?.terminated.as_ref()
+}
+
 /// Returns the state of a process whose container terminated.
-fn after(pod: &Pod, end: &ContainerStateTerminated, is_delayed: bool) -> Process {
-    let exit = exit(pod, end);
-    // The kubelet starts a container again that failed, unless its pod is deleted or has ended.
-    match end.exit_code == 0 || is_deleted(pod) || is_over(pod) {
-        true => Process::Ended(exit),
-        false => Process::Restarts {
+fn state_after_exit(pod: &Pod, end: &ContainerStateTerminated, is_backing_off: bool) -> Process {
+    let exit = classify_exit(pod, end);
+
+    // The kubelet restarts a container that failed, unless its pod is deleted or has ended.
+    let is_final = end.exit_code == 0 || is_deleted(pod) || has_final_phase(pod);
+    if is_final {
+        Process::Ended(exit)
+    } else {
+        Process::Restarting {
             exit,
-            in_vain: is_delayed || end.exit_code == EXIT_SETTINGS,
-        },
+            is_futile: is_backing_off || end.exit_code == EXIT_INVALID_SETTINGS,
+        }
     }
 }
 
-fn exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
+/// Classifies the termination of a node's container.
+fn classify_exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
     let crash = match (end.reason.as_deref(), end.exit_code) {
         (Some("OOMKilled"), _) => CrashCause::OutOfMemory,
         _ if is_deleted(pod) => CrashCause::Evicted,
@@ -237,7 +255,8 @@ fn exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
         (_, 0) if end.message.as_ref().is_some_and(|text| !text.is_empty()) => {
             return InstanceExit::Clean;
         }
-        // SIGTERM: the machine shuts down or is short of resources. The pod's `reason` may come later, or never.
+        // Without a message, the node got SIGTERM: its machine is shutting down or is short of
+        // resources. The pod's `reason` may arrive later, or never.
         (_, 0) => CrashCause::Evicted,
         (_, code @ 129..=192) => CrashCause::Signal { signal: code - 128 },
         (_, status) => crash_of(status),
@@ -246,17 +265,17 @@ fn exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
 }
 
 /// Returns how often the process of a pod has ended.
-fn ends(pod: &Pod) -> i32 {
+fn exit_count(pod: &Pod) -> i32 {
     let restarts = container(pod).map_or(0, |status| status.restart_count);
     match process(pod) {
-        Process::Awaited | Process::Runs => restarts,
-        Process::Restarts { .. } | Process::Ended(_) | Process::Unknown => restarts + 1,
+        Process::Awaited | Process::Running => restarts,
+        Process::Restarting { .. } | Process::Ended(_) | Process::Unknown => restarts + 1,
     }
 }
 
 /// Returns a pod as an instance.
 pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
-    let (name, uid) = identity(pod);
+    let (name, uid) = name_and_uid(pod);
     Instance {
         node,
         spawn_attempt: generation(pod),
@@ -270,14 +289,15 @@ pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
     }
 }
 
-fn origin(store: Option<&str>, own: &str) -> InstanceOrigin {
-    match store == Some(own) {
-        true => InstanceOrigin::Registry,
-        false => InstanceOrigin::External,
+fn origin(store_label: Option<&str>, own_store: &str) -> InstanceOrigin {
+    if store_label == Some(own_store) {
+        InstanceOrigin::Registry
+    } else {
+        InstanceOrigin::External
     }
 }
 
-fn found(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
+fn listed_instance(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
     ListedInstance {
         instance: instance(pod, node),
         created_by: origin(label(pod, STORE), store),
@@ -285,8 +305,8 @@ fn found(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
     }
 }
 
-/// Returns one instance for each node, running or not, with those of which only the data is left. Pods that were left
-/// alone when their nodes were removed are none.
+/// Returns one instance for each node, running or not, including nodes of which only the volume is
+/// left. Retired pods are ignored.
 pub(super) fn instances(
     pods: &[Pod],
     claims: &[PersistentVolumeClaim],
@@ -297,26 +317,30 @@ pub(super) fn instances(
         .filter(|pod| !is_retired(pod))
         .filter_map(|pod| Some((node(pod)?, pod)))
         .collect();
-    // The pod that takes over comes before the one that is being deleted.
+
+    // Keep one pod for each node. Prefer a pod that is not being deleted, and then the newest.
     pods.sort_by_key(|(node, pod)| {
         let order = (is_deleted(pod), Reverse(generation(pod)));
         (node.number(), node.clone(), order)
     });
     pods.dedup_by(|(node, _), (before, _)| node == before);
-    let mut all: Vec<ListedInstance> = pods
+    let mut listed: Vec<ListedInstance> = pods
         .into_iter()
-        .map(|(node, pod)| found(pod, node, store))
+        .map(|(node, pod)| listed_instance(pod, node, store))
         .collect();
+
+    // Add the nodes that have a volume but no pod.
     for claim in claims {
         let labels = claim.metadata.labels.as_ref();
         let label = |name: &str| labels.and_then(|labels| labels.get(name));
         let Some(node) = label(NODE).and_then(|text| text.parse::<NodeId>().ok()) else {
             continue;
         };
-        if all.iter().any(|found| found.instance.node == node) {
+        if listed.iter().any(|other| other.instance.node == node) {
             continue;
         }
-        all.push(ListedInstance {
+
+        listed.push(ListedInstance {
             instance: Instance {
                 node,
                 spawn_attempt: 0,
@@ -325,48 +349,50 @@ pub(super) fn instances(
                 public_rpc_url: None,
                 machine: None,
             },
-            // The chart creates the claim of a restored validator before there is a store.
+            // A claim without a `store` label counts as this registry's, because the Helm chart
+            // creates the claim of a restored validator before there is a store.
             created_by: origin(label(STORE).map(String::as_str).or(Some(store)), store),
             exit: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
     }
-    all
+    listed
 }
 
-/// Returns what happened to a pod between two of its states; `before` is `None` for a pod that was not there.
+/// Returns what happened to a pod between two of its states. `before` is `None` for a new pod.
 pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<RuntimeChange> {
     let Some(node) = node(pod).filter(|_| !is_retired(pod)) else {
         return Vec::new();
     };
     let mut changes = Vec::new();
-    let token = instance(pod, node.clone()).runtime_handle;
-    let new_ends = ends(pod) - before.map_or(0, ends);
-    if new_ends > 0 {
-        // Of several ends between two reports only the last one is known.
-        let last = container(pod).and_then(|status| status.last_state.as_ref());
-        let last = last.and_then(|last| last.terminated.as_ref());
-        let unseen = || InstanceExit::Crash(CrashCause::ExitStatusUnknown);
-        let earlier = || last.map_or_else(unseen, |end| exit(pod, end));
-        let exit = process(pod).ended().unwrap_or_else(earlier);
-        let node = node.clone();
+    let runtime_handle = instance(pod, node.clone()).runtime_handle;
+
+    let new_exits = exit_count(pod) - before.map_or(0, exit_count);
+    if new_exits > 0 {
+        // If the process exited several times between two updates, only the last exit is known.
+        let previous_exit = || match container(pod).and_then(previous_termination) {
+            Some(end) => classify_exit(pod, end),
+            None => InstanceExit::Crash(CrashCause::ExitStatusUnknown),
+        };
         changes.push(RuntimeChange::Ended {
-            node,
-            runtime_handle: token,
-            exit,
+            node: node.clone(),
+            runtime_handle,
+            exit: process(pod).ended().unwrap_or_else(previous_exit),
         });
     }
-    let ran = before.is_some_and(|before| process(before) == Process::Runs);
-    if process(pod) == Process::Runs && (!ran || new_ends > 0) {
-        changes.push(RuntimeChange::Started(found(pod, node, store)));
+
+    let was_running = before.is_some_and(|before| process(before) == Process::Running);
+    if process(pod) == Process::Running && (!was_running || new_exits > 0) {
+        changes.push(RuntimeChange::Started(listed_instance(pod, node, store)));
     }
     changes
 }
 
-/// Returns what the disappearance of a pod means, given its last state: somebody who deletes a pod wants its node elsewhere.
+/// Returns the change to report when a pod has disappeared, given its last state. This counts as an
+/// eviction, because a pod is deleted in order to move its node elsewhere.
 pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
     let node = node(last).filter(|_| !is_retired(last))?;
-    let is_known = process(last).ended().is_some();
-    (!is_known).then(|| RuntimeChange::Ended {
+    let is_exit_reported = process(last).ended().is_some();
+    (!is_exit_reported).then(|| RuntimeChange::Ended {
         runtime_handle: instance(last, node.clone()).runtime_handle,
         node,
         exit: InstanceExit::Crash(CrashCause::Evicted),
@@ -375,22 +401,24 @@ pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
 
 /// What is done to start a node, given its pods.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Start<'a> {
+pub(super) enum StartPlan<'a> {
     /// This pod runs the node, or will.
     Keep(&'a Pod),
     /// These pods use the node's volume, or may: they must end first.
-    Free(Vec<&'a Pod>),
-    /// A pod may still run on a machine that is not heard: another node takes the seat.
+    StopFirst(Vec<&'a Pod>),
+    /// This pod may still run on an unreachable machine, so another node must take the seat.
     Blocked(&'a Pod),
-    /// A pod is made for this generation; these are over, and are removed.
-    Make {
+    /// Delete the pods that have ended, and create a pod for this generation.
+    Create {
         generation: u64,
-        remove: Vec<&'a Pod>,
+        ended_pods: Vec<&'a Pod>,
     },
 }
 
-/// Returns the release with which a node is started. A pod of a later generation keeps its own: the request is the late call of a
-/// paused registry, or comes from an older copy of the store.
+/// Returns the release with which a node is started.
+///
+/// If a pod of a later generation exists, its release is kept. The request is then outdated: it is
+/// the late call of a paused registry, or comes from an older copy of the store.
 pub(super) fn release_to_start<'a>(
     pods: &'a [Pod],
     generation_wanted: u64,
@@ -403,34 +431,37 @@ pub(super) fn release_to_start<'a>(
 }
 
 /// Decides how a node is started with this release. A volume is used by one process at any time.
-pub(super) fn start<'a>(
+pub(super) fn plan_start<'a>(
     pods: &'a [Pod],
     generation_wanted: u64,
     release_wanted: Option<&str>,
-) -> Start<'a> {
-    let keeps = |pod: &&Pod| {
-        let goes_on = match process(pod) {
-            Process::Awaited | Process::Runs => true,
-            Process::Restarts { in_vain, .. } => !in_vain,
+) -> StartPlan<'a> {
+    let can_keep = |pod: &&Pod| {
+        let will_run = match process(pod) {
+            Process::Awaited | Process::Running => true,
+            Process::Restarting { is_futile, .. } => !is_futile,
             Process::Ended(_) | Process::Unknown => false,
         };
-        goes_on && !is_deleted(pod) && release(pod) == release_wanted
+        will_run && !is_deleted(pod) && release(pod) == release_wanted
     };
-    if let Some(pod) = pods.iter().find(keeps) {
-        return Start::Keep(pod);
+    if let Some(pod) = pods.iter().find(can_keep) {
+        return StartPlan::Keep(pod);
     }
+
     if let Some(pod) = pods.iter().find(|pod| process(pod) == Process::Unknown) {
-        return Start::Blocked(pod);
+        return StartPlan::Blocked(pod);
     }
+
     let busy: Vec<&Pod> = pods.iter().filter(|pod| process(pod).may_run()).collect();
     if !busy.is_empty() {
-        return Start::Free(busy);
+        return StartPlan::StopFirst(busy);
     }
-    // A store that is an older copy counts from a lower number.
+
+    // An older copy of the store may ask for a generation that has been used already.
     let next = pods.iter().map(generation).max().map_or(0, |last| last + 1);
-    Start::Make {
+    StartPlan::Create {
         generation: generation_wanted.max(next),
-        remove: pods.iter().collect(),
+        ended_pods: pods.iter().collect(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Readers of the volumes of stopped nodes, as pods.
+//! Reader pods, which serve the blocks in the volume of a stopped node to the registry.
 
 use axolotl_common::NodeId;
 use axolotl_registry_runtime::{ReaderSpec, RuntimeFault};
@@ -6,13 +6,11 @@ use serde_json::json;
 
 use super::{ClusterError, GRACE_S, Inner, PODS, Process, cluster::SECRETS, process};
 
-/// Starts the reader of a node's volume, unless it runs. One that has ended is deleted, and the next call starts another.
+/// Starts the reader of a node's volume, unless its pod exists. A pod that has ended is deleted, so
+/// that the next call starts another.
 pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
-    if let Some(pod) = inner
-        .cluster
-        .pod(&inner.options.reader_pod_name(&spec.node))
-        .await?
-    {
+    let name = inner.options.reader_pod_name(&spec.node);
+    if let Some(pod) = inner.cluster.pod(&name).await? {
         if matches!(process(&pod), Process::Ended(_)) {
             inner.delete(&pod, GRACE_S).await?;
         }
@@ -22,14 +20,11 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
         return Err(RuntimeFault::NoData);
     }
 
-    // The node's Secret goes with its pod, so the reader's token gets one of its own.
-    let owner = inner.owner().await?;
+    // The node's Secret belongs to the node's pod, so the reader's token gets a Secret of its own.
+    let owner = inner.owner_uid().await?;
     let secret = inner.options.reader_secret(spec, &owner);
     match inner.cluster.create(SECRETS, &secret).await {
-        Err(error) if error.is_taken() => {
-            let name = inner.options.reader_pod_name(&spec.node);
-            inner.cluster.update(SECRETS, &name, &secret).await?
-        }
+        Err(error) if error.is_taken() => inner.cluster.update(SECRETS, &name, &secret).await?,
         created => created?,
     };
 

@@ -1,4 +1,4 @@
-//! What the Role of the registry must allow, and which version of the policy API the cluster has.
+//! What the registry's RBAC Role must allow, and which version of the policy API the cluster has.
 
 use std::sync::atomic::Ordering;
 
@@ -13,8 +13,9 @@ use super::{
     },
 };
 
-/// Every verb that healing needs. Creating events and patching claims are not among them: without those rights nodes still start.
-const NEEDED: [(Resource, &[Verb]); 7] = [
+/// The rights that the registry needs to restart and replace nodes. Creating events and patching
+/// claims are optional, because nodes still start without those rights.
+const REQUIRED_RIGHTS: [(Resource, &[Verb]); 7] = [
     (
         PODS,
         &[
@@ -43,18 +44,19 @@ const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 impl Cluster {
     /// Returns the verbs that this process's account lacks.
     pub(super) async fn missing_rights(&self) -> Result<Vec<(Verb, Resource)>, ClusterError> {
-        let needed = NEEDED.iter();
-        let needed =
-            needed.flat_map(|(resource, verbs)| verbs.iter().map(move |verb| (*verb, *resource)));
-        let asked = needed.map(|(verb, resource)| async move {
+        let required = REQUIRED_RIGHTS
+            .iter()
+            .flat_map(|(resource, verbs)| verbs.iter().map(move |verb| (*verb, *resource)));
+        let reviews = required.map(|(verb, resource)| async move {
             let is_allowed = self.may(verb, resource).await?;
             Ok::<_, ClusterError>((!is_allowed).then_some((verb, resource)))
         });
-        let answers = try_join_all(asked).await?;
+
+        let answers = try_join_all(reviews).await?;
         Ok(answers.into_iter().flatten().collect())
     }
 
-    /// Whether this process's account may do something.
+    /// Returns whether this process's account may apply `verb` to `resource`.
     pub(super) async fn may(&self, verb: Verb, resource: Resource) -> Result<bool, ClusterError> {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
@@ -77,7 +79,7 @@ impl Cluster {
         Ok(answer["status"]["allowed"] == true)
     }
 
-    /// Returns the newest version of the policy API that is known here; `None` when the cluster has none.
+    /// Returns the newest version of the policy API that both the cluster and this program support.
     pub(super) async fn policy_version(&self) -> Result<Option<&'static str>, ClusterError> {
         let groups = Resource {
             group: "policy",
@@ -87,12 +89,15 @@ impl Cluster {
             Err(error) if error.is_missing() => return Ok(None),
             group => group?,
         };
+
         let versions = group["versions"].as_array();
-        let has = |wanted: &&'static str| {
-            let mut versions = versions.into_iter().flatten();
-            versions.any(|version| version["version"] == **wanted)
+        let is_served = |wanted: &&'static str| {
+            versions
+                .into_iter()
+                .flatten()
+                .any(|version| version["version"] == **wanted)
         };
-        Ok(["v1", "v1beta1"].into_iter().find(has))
+        Ok(["v1", "v1beta1"].into_iter().find(is_served))
     }
 }
 
@@ -102,6 +107,7 @@ impl Inner {
         if self.has_rights.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let missing = self.cluster.missing_rights().await?;
         if !missing.is_empty() {
             let namespace = self.cluster.namespace().to_owned();
@@ -111,7 +117,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Has the Role checked again after a call that it forbade, so that `/status` names the verb.
+    /// Schedules another check of the Role if `error` is a forbidden call, so that `/status` names
+    /// the missing verb.
     pub(super) fn note(&self, error: &ClusterError) {
         if matches!(error, ClusterError::Forbidden { .. }) {
             self.has_rights.store(false, Ordering::Relaxed);
@@ -120,9 +127,9 @@ impl Inner {
 
     /// Returns the version of the policy API.
     pub(super) async fn policy(&self) -> Result<Option<&'static str>, ClusterError> {
-        let found = self
-            .policy
-            .get_or_try_init(|| self.cluster.policy_version());
-        found.await.copied()
+        self.policy_version
+            .get_or_try_init(|| self.cluster.policy_version())
+            .await
+            .copied()
     }
 }

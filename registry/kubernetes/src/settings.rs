@@ -1,4 +1,4 @@
-//! The files that node settings name, and which pods were created with other settings than the present ones.
+//! Reads the files that node settings refer to, and finds the pods whose settings are outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +13,16 @@ use super::{
     observe,
 };
 
-/// The ConfigMap in which the chart names the nodes' image to replicas, whose own settings lag during a rollout.
+/// The ConfigMap in which the Helm chart declares the nodes' image. Registry replicas consult it,
+/// because their own settings lag behind during a rollout.
 const DECLARED_IMAGE: &str = "registry-node-image";
 
 /// Contents of the files that node settings name, by their key in the node's Secret.
 pub(super) type FileContents = BTreeMap<String, ByteString>;
 
 impl KubernetesOptions {
-    /// Reads the files that node settings name, and adds the settings that are secrets themselves. Not cached: a renewed
-    /// file must reach the next pod.
+    /// Reads the files that node settings name, and adds the settings that are secrets themselves.
+    /// Nothing is cached, because a renewed file must reach the next pod.
     pub(super) fn read_files(&self) -> Result<FileContents, ClusterError> {
         let mut contents = FileContents::new();
         for file in &self.files {
@@ -37,17 +38,19 @@ impl KubernetesOptions {
         Ok(contents)
     }
 
-    /// Returns the digest of the settings that only a new pod picks up. The image is left to upgrades.
+    /// Returns the digest of the settings that only a new pod picks up. The image is not included,
+    /// because upgrades take care of it.
     pub(super) fn digest(&self) -> String {
         let cpus = self.cpus.map(|cpus| cpus.to_string());
-        let of_pod = [
+        let pod_settings = [
             ("KUBERNETES_POD_TEMPLATE_FILE", self.template.canonical()),
             ("KUBERNETES_NODE_MEMORY", self.memory.clone()),
             ("NODE_CPUS", cpus.unwrap_or_default()),
         ];
         let mut settings = self.environment.clone();
-        settings.extend(of_pod.map(|(name, value)| (name.to_owned(), value)));
-        // Absent by default, so that the pods of earlier releases keep their digest.
+        settings.extend(pod_settings.map(|(name, value)| (name.to_owned(), value)));
+
+        // These flags count only when set, so that the pods of earlier releases keep their digest.
         for (name, is_set) in [
             ("ipv6", self.ipv6),
             ("assigned_user_ids", self.assigned_user_ids),
@@ -61,7 +64,8 @@ impl KubernetesOptions {
 }
 
 impl Inner {
-    /// Returns the nodes' image. It does not count as current while the API server cannot confirm that.
+    /// Returns the configured image of nodes. The image counts as current only if the API server
+    /// confirms that the Helm chart declares the same image, or that its ConfigMap does not exist.
     pub(super) async fn release_setting(&self) -> ReleaseSetting {
         let release = self.options.image.clone();
         let is_current = match self.cluster.get(CONFIG_MAPS, DECLARED_IMAGE).await {
@@ -76,13 +80,18 @@ impl Inner {
 
     /// Returns the running nodes whose pods were created with other settings.
     pub(super) async fn stale(&self) -> Result<Vec<NodeId>, ClusterError> {
-        let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
+        let pods: Listed<Pod> = self
+            .cluster
+            .list(PODS, &self.options.pod_selector())
+            .await?;
         let digest = self.options.digest();
-        let stale = pods
+
+        let nodes: BTreeSet<NodeId> = pods
             .items
             .iter()
-            .filter(|pod| observe::is_stale(pod, &digest));
-        let nodes: BTreeSet<NodeId> = stale.filter_map(observe::node).collect();
+            .filter(|pod| observe::is_stale(pod, &digest))
+            .filter_map(observe::node)
+            .collect();
         Ok(nodes.into_iter().collect())
     }
 }

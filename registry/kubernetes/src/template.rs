@@ -1,6 +1,8 @@
-//! The operator's pod template: labels, annotations and scheduling fields for the pods that the registry creates.
+//! The operator's pod template: labels, annotations and scheduling fields for the pods that the
+//! registry creates.
 //!
-//! A template only adds to a pod. The API server drops fields that it does not know, so a misspelt one is refused here.
+//! A template only adds to a pod. The API server would silently drop a misspelt field, so unknown
+//! fields are refused here.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde::Deserialize;
@@ -31,13 +33,13 @@ pub enum PodTemplateError {
         cause: String,
     },
     /// The template or one of its sections is a scalar or a list.
-    #[error("{field} must be a mapping; supported fields: {}", supported())]
+    #[error("{field} must be a mapping; supported fields: {}", supported_fields())]
     NoMapping {
         /// Path of the value.
         field: String,
     },
     /// The field is not one that a template may set.
-    #[error("unsupported field {field}; supported fields: {}", supported())]
+    #[error("unsupported field {field}; supported fields: {}", supported_fields())]
     Unsupported {
         /// Path of the field.
         field: String,
@@ -45,7 +47,7 @@ pub enum PodTemplateError {
     /// Kubernetes has no such field beneath a supported one.
     #[error(
         "unknown field {field}; compare it with `kubectl explain pod.{parent} --recursive`; supported fields: {}",
-        supported()
+        supported_fields()
     )]
     Unknown {
         /// Path of the field.
@@ -83,6 +85,7 @@ impl PodTemplate {
             let cause = error.to_string();
             PodTemplateError::Syntax { cause }
         })?;
+
         let mut template = Value::Null;
         for (section, fields) in entries("the template", &written)? {
             if FIELDS.iter().all(|(known, _)| *known != section) {
@@ -93,11 +96,12 @@ impl PodTemplate {
                 template[section][name] = validated(section, name, value)?;
             }
         }
-        let own = [
+
+        let reserved_keys = [
             ("labels", OWN_LABELS.as_slice()),
             ("annotations", OWN_ANNOTATIONS.as_slice()),
         ];
-        for (name, keys) in own {
+        for (name, keys) in reserved_keys {
             let given = &template["metadata"][name];
             if let Some(key) = keys.iter().find(|key| given.get(**key).is_some()) {
                 let field = format!("metadata.{name}.{key}");
@@ -107,7 +111,8 @@ impl PodTemplate {
         Ok(Self(template))
     }
 
-    /// Adds the template to a pod. The pod's own tolerations stay first: the first that matches a taint applies.
+    /// Adds the template to a pod. The pod's own tolerations stay in front, because the first
+    /// toleration that matches a taint applies.
     pub(super) fn apply(&self, pod: &mut Value) {
         for (section, name) in FIELDS {
             let given = &self.0[section][name];
@@ -129,12 +134,12 @@ impl PodTemplate {
     }
 }
 
-fn supported() -> String {
+fn supported_fields() -> String {
     let paths = FIELDS.map(|(section, name)| format!("{section}.{name}"));
     paths.join(", ")
 }
 
-/// Returns the entries of a mapping. A key without a value counts as an empty one.
+/// Returns the entries of a mapping. A key without a value counts as an empty mapping.
 fn entries<'a>(
     field: &str,
     value: &'a Value,
@@ -148,20 +153,23 @@ fn entries<'a>(
     }
 }
 
-/// Returns a field as the API's types write it, provided that they kept all of it.
+/// Validates a field by a round trip through the types of the Kubernetes API, and returns the
+/// result. Anything that the round trip drops is unknown to Kubernetes.
 fn validated(section: &str, name: &str, value: &Value) -> Result<Value, PodTemplateError> {
     let field = format!("{section}.{name}");
     if !FIELDS.contains(&(section, name)) {
         return Err(PodTemplateError::Unsupported { field });
     }
-    let mut alone = Value::Null;
-    alone[section][name] = value.clone();
-    let mut typed = match PodTemplateSpec::deserialize(alone) {
+
+    let mut single_field_template = Value::Null;
+    single_field_template[section][name] = value.clone();
+    let mut typed = match PodTemplateSpec::deserialize(single_field_template) {
         Ok(typed) => json!(typed),
         Err(source) => return Err(PodTemplateError::Invalid { field, source }),
     };
+
     let kept = typed[section][name].take();
-    match dropped(value, &kept) {
+    match first_dropped_path(value, &kept) {
         Some(path) => Err(PodTemplateError::Unknown {
             field: format!("{field}{path}"),
             parent: field,
@@ -171,15 +179,15 @@ fn validated(section: &str, name: &str, value: &Value) -> Result<Value, PodTempl
 }
 
 /// Returns the path of the first value of `written` that `kept` lacks.
-fn dropped(written: &Value, kept: &Value) -> Option<String> {
+fn first_dropped_path(written: &Value, kept: &Value) -> Option<String> {
     match written {
         Value::Null => None,
         _ if kept.is_null() => Some(String::new()),
-        Value::Object(map) => map
-            .iter()
-            .find_map(|(key, value)| dropped(value, &kept[key]).map(|at| format!(".{key}{at}"))),
+        Value::Object(map) => map.iter().find_map(|(key, value)| {
+            first_dropped_path(value, &kept[key]).map(|path| format!(".{key}{path}"))
+        }),
         Value::Array(items) => items.iter().enumerate().find_map(|(index, item)| {
-            dropped(item, &kept[index]).map(|at| format!("[{index}]{at}"))
+            first_dropped_path(item, &kept[index]).map(|path| format!("[{index}]{path}"))
         }),
         _ => None,
     }

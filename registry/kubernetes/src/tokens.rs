@@ -16,7 +16,7 @@ use super::{
 
 impl Inner {
     /// Returns the Secret with a node's token; `owner` is the uid of the ConfigMap.
-    fn token(&self, node: &NodeId, owner: &str) -> Result<Value, ClusterError> {
+    fn token_secret(&self, node: &NodeId, owner: &str) -> Result<Value, ClusterError> {
         let token = self.options.tokens.token(TokenId::Instance(node.clone()));
         let files = self.options.read_files()?;
         Ok(self.options.secret(node, &token.reveal(), owner, &files))
@@ -24,27 +24,31 @@ impl Inner {
 
     /// Writes the token of a node that is about to start.
     pub(super) async fn write_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
-        let secret = self.token(node, owner)?;
-        let made = self.cluster.create(SECRETS, &secret).await;
-        match made {
+        let secret = self.token_secret(node, owner)?;
+        let created = self.cluster.create(SECRETS, &secret).await;
+        match created {
             Err(error) if error.is_taken() => self.renew_token(node, owner).await,
-            made => made.map(drop),
+            created => created.map(drop),
         }
     }
 
     async fn renew_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
-        let (name, secret) = (self.options.secret_name(node), self.token(node, owner)?);
-        let renewed = self.cluster.update(SECRETS, &name, &secret).await;
-        renewed.map(drop)
+        let name = self.options.secret_name(node);
+        let secret = self.token_secret(node, owner)?;
+        self.cluster.update(SECRETS, &name, &secret).await.map(drop)
     }
 
     async fn renew_tokens(&self) -> Result<(), ClusterError> {
-        let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
+        let pods: Listed<Pod> = self
+            .cluster
+            .list(PODS, &self.options.pod_selector())
+            .await?;
         let nodes: BTreeSet<NodeId> = pods.items.iter().filter_map(observe::node).collect();
+
         for node in &nodes {
-            let owner = &self.owner().await?;
+            let owner = &self.owner_uid().await?;
             match self.renew_token(node, owner).await {
-                // Removed meanwhile.
+                // The node has been removed since the listing.
                 Err(error) if error.is_missing() => {}
                 renewed => renewed?,
             }
@@ -54,8 +58,10 @@ impl Inner {
 }
 
 impl KubernetesRuntime {
-    /// Writes the tokens of all nodes that have a pod. Those of an earlier authority key name the CA of that key: with
-    /// them nodes refuse this registry. The kubelet replaces the file in a running pod within two minutes.
+    /// Rewrites the tokens of all nodes that have a pod.
+    ///
+    /// A token derived from an earlier authority key names the CA of that key, so its node would
+    /// refuse this registry. The kubelet replaces the file in a running pod within two minutes.
     pub fn renew_tokens(&self) -> BoxFuture<'_, Result<(), RuntimeFault>> {
         async move {
             let renewed = self.inner.renew_tokens().await;

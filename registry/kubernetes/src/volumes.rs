@@ -1,7 +1,8 @@
 //! Expansion of the nodes' volumes, up to `KUBERNETES_STORAGE_LIMIT`.
 //!
-//! The registry raises the request of a claim; the storage's resizer and the kubelet do the rest, and then raise its capacity.
-//! Whether the storage class allows that shows in the API server's answer: an account of one namespace cannot read classes.
+//! The registry raises the request of a claim. The storage's resizer and the kubelet expand the
+//! volume, and then raise the claim's capacity. Only the API server's answer shows whether the
+//! storage class allows expansion, because an account confined to a namespace cannot read classes.
 
 use axolotl_common::NodeId;
 use axolotl_registry_core::types::disks::VolumeToExpand;
@@ -44,7 +45,7 @@ enum ExpansionFault {
     VolumeAtLimit { limit: u64 },
     #[error("the registry's Role lacks patch on persistentvolumeclaims; grant it")]
     ExpansionUnauthorized,
-    /// By the storage class, a quota or a policy; only the message says which.
+    /// The storage class, a quota or a policy refused the request. Only the message says which.
     #[error(
         "{message}; set allowVolumeExpansion in the storage class, or raise the quota that refuses it; otherwise raise \
          KUBERNETES_STORAGE_SIZE and drain the nodes one at a time"
@@ -81,8 +82,8 @@ pub fn parse_quantity(text: &str) -> Option<u64> {
 
 /// Writes a size in the first unit that divides it.
 fn quantity(bytes: u64) -> String {
-    let mut units = UNITS.into_iter();
-    let (unit, factor) = units
+    let (unit, factor) = UNITS
+        .into_iter()
         .find(|(_, factor)| bytes.is_multiple_of(*factor))
         .unwrap_or(("", 1));
     format!("{}{unit}", bytes / factor)
@@ -92,37 +93,46 @@ fn quantity(bytes: u64) -> String {
 fn sizes(claim: &PersistentVolumeClaim) -> Option<(u64, u64)> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     let capacity = claim.status.as_ref()?.capacity.as_ref()?;
-    let (request, capacity) = (requests.get("storage")?, capacity.get("storage")?);
+
+    let request = requests.get("storage")?;
+    let capacity = capacity.get("storage")?;
     parse_quantity(&request.0).zip(parse_quantity(&capacity.0))
 }
 
-/// Returns the size to request for a claim whose node reports a short file system of `seen` bytes, or has exited on a full one;
-/// `None` if there is nothing to do.
+/// Returns the size to request for a claim whose node is short of space, or `None` if there is
+/// nothing to do.
+///
+/// `file_system_bytes` is the size that the node reported, or `None` if it exited on a full disk.
 fn next_size(
     claim: &PersistentVolumeClaim,
-    seen: Option<u64>,
+    file_system_bytes: Option<u64>,
     limit: u64,
     now: Timestamp,
 ) -> Result<Option<u64>, ExpansionFault> {
     let Some((request, capacity)) = sizes(claim) else {
         return Ok(None);
     };
-    if request > capacity {
+    let is_expanding = request > capacity;
+    if is_expanding {
         return check_progress(claim, now).map(|()| None);
     }
-    let is_of_this_volume = match seen {
-        // A smaller file system was measured before the last expansion. A larger one is shared, as with NFS or host paths, and
-        // does not grow with the claim.
-        Some(seen) => seen.abs_diff(capacity) <= capacity / 5,
+
+    let report_matches_volume = match file_system_bytes {
+        // A much smaller file system was measured before the last expansion. A much larger one is
+        // shared, as with NFS or host paths, and does not grow with the claim.
+        Some(size) => size.abs_diff(capacity) <= capacity / 5,
         // The node may have exited before a recent expansion.
         None => since_expansion(claim, now).is_none_or(|time| time > EXPANSION_TIMEOUT),
     };
-    if !is_of_this_volume {
+    if !report_matches_volume {
         return Ok(None);
     }
+
     if capacity >= limit {
         return Err(ExpansionFault::VolumeAtLimit { limit });
     }
+
+    // Grow by half, rounded up to whole GiB.
     let larger = capacity.saturating_add(capacity / 2);
     Ok(Some(larger.div_ceil(GIB).saturating_mul(GIB).min(limit)))
 }
@@ -130,32 +140,36 @@ fn next_size(
 /// Returns the time since the registry last raised the request of a claim, if it ever did.
 fn since_expansion(claim: &PersistentVolumeClaim, now: Timestamp) -> Option<SignedDuration> {
     let annotations = claim.metadata.annotations.as_ref()?;
-    let at: Timestamp = annotations.get(EXPANDED_AT)?.parse().ok()?;
-    Some(now.duration_since(at))
+    let expanded_at: Timestamp = annotations.get(EXPANDED_AT)?.parse().ok()?;
+    Some(now.duration_since(expanded_at))
 }
 
-/// Checks an expansion that is under way.
+/// Returns an error if the expansion that is under way has failed or stalled.
 fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), ExpansionFault> {
     let name = claim.metadata.name.clone().unwrap_or_default();
     let has_failed = |condition: &&PersistentVolumeClaimCondition| {
         condition.status == "True"
             && ["ControllerResizeError", "NodeResizeError"].contains(&&*condition.type_)
     };
-    let mut conditions = claim
+
+    let failure = claim
         .status
         .iter()
-        .flat_map(|status| status.conditions.iter().flatten());
-    if let Some(failure) = conditions.find(has_failed) {
+        .flat_map(|status| status.conditions.iter().flatten())
+        .find(has_failed);
+    if let Some(failure) = failure {
         let message = failure.message.as_ref().unwrap_or(&failure.type_).clone();
         return Err(ExpansionFault::ExpansionFailed {
             claim: name,
             message,
         });
     }
-    match since_expansion(claim, now).is_some_and(|time| time > EXPANSION_TIMEOUT) {
-        true => Err(ExpansionFault::ExpansionStalled { claim: name }),
-        false => Ok(()),
+
+    let is_stalled = since_expansion(claim, now).is_some_and(|time| time > EXPANSION_TIMEOUT);
+    if is_stalled {
+        return Err(ExpansionFault::ExpansionStalled { claim: name });
     }
+    Ok(())
 }
 
 /// Requests a larger volume, if that is configured and due. Returns the requested size.
@@ -167,14 +181,17 @@ pub(super) async fn expand(
     let Some(limit) = options.storage_limit else {
         return Ok(None);
     };
-    let (name, now) = (options.claim_name(&volume.node), Timestamp::now());
+
+    let name = options.claim_name(&volume.node);
+    let now = Timestamp::now();
     let Some(claim) = cluster.claim(&name).await? else {
         return Ok(None);
     };
     let Some(size) = next_size(&claim, volume.current_size_bytes, limit, now)? else {
         return Ok(None);
     };
-    // With the version, a late request cannot lower what somebody else has requested since.
+
+    // `resourceVersion` keeps a late patch from lowering a size that was requested in the meantime.
     let change = json!({
         "metadata": {
             "resourceVersion": claim.metadata.resource_version,
@@ -186,16 +203,19 @@ pub(super) async fn expand(
         Ok(_) => Ok(Some(size)),
         Err(ClusterError::Conflict { .. }) => Ok(None),
         Err(ClusterError::Forbidden { message, .. }) => {
-            Err(match cluster.may(Verb::Patch, CLAIMS).await? {
-                true => ExpansionFault::ExpansionRefused { message }.into(),
-                false => ExpansionFault::ExpansionUnauthorized.into(),
-            })
+            let fault = if cluster.may(Verb::Patch, CLAIMS).await? {
+                ExpansionFault::ExpansionRefused { message }
+            } else {
+                ExpansionFault::ExpansionUnauthorized
+            };
+            Err(fault.into())
         }
         Err(error) => Err(error.into()),
     }
 }
 
-/// Returns the claim for a new node. It will hold what the others hold, so it starts at the size that they have grown to.
+/// Returns the claim for a new node. The node will store the same data as the others, so its claim
+/// starts at the size to which theirs have grown.
 pub(super) async fn new_claim(
     cluster: &Cluster,
     options: &KubernetesOptions,
@@ -205,12 +225,15 @@ pub(super) async fn new_claim(
     if let Some(limit) = options.storage_limit {
         let others: Listed<PersistentVolumeClaim> =
             cluster.list(CLAIMS, &options.selector()).await?;
-        let granted = others.items.iter().filter_map(sizes);
-        let largest = granted
+        let largest = others
+            .items
+            .iter()
+            .filter_map(sizes)
             .map(|(request, capacity)| request.min(capacity).min(limit))
             .max();
-        if let Some(size) =
-            largest.filter(|size| Some(*size) > parse_quantity(&options.storage_size))
+
+        if let Some(size) = largest
+            && parse_quantity(&options.storage_size).is_none_or(|configured| size > configured)
         {
             claim["spec"]["resources"]["requests"]["storage"] = json!(quantity(size));
         }

@@ -17,32 +17,35 @@ use super::{
     observe,
 };
 
-/// Back-off before the API server is asked again: doubles from the first to the last.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LAST_PAUSE: Duration = Duration::from_secs(5);
+/// Bounds of the back-off before the API server is asked again. It doubles after each failure.
+const MIN_BACK_OFF: Duration = Duration::from_millis(100);
+const MAX_BACK_OFF: Duration = Duration::from_secs(5);
 /// The API server ends a watch after this time; the next one continues where it ended.
-const WATCH_S: u32 = 30;
+const WATCH_TIMEOUT_S: u32 = 30;
 /// Time after which a watch that the API server has not ended counts as broken.
-const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 5);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(WATCH_TIMEOUT_S as u64 + 5);
 
-/// Reports changes until nobody listens.
+/// Reports changes of pods until the receiver of `changes` is dropped.
 pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
-    let follow = async {
-        let mut pause = FIRST_PAUSE;
+    let follow_with_retries = async {
+        let mut pause = MIN_BACK_OFF;
         loop {
             let mut version = None;
             let error = follow(&inner, &changes, &mut version).await;
+
+            // A version shows that the listing succeeded, so the back-off starts over.
             if version.is_some() {
-                pause = FIRST_PAUSE;
+                pause = MIN_BACK_OFF;
             }
+
             tracing::debug!(%error, "the API server is asked again in {pause:?}");
             sleep(pause).await;
-            pause = LAST_PAUSE.min(pause * 2);
+            pause = MAX_BACK_OFF.min(pause * 2);
         }
     };
     tokio::select! {
         () = changes.closed() => {}
-        () = follow => {}
+        () = follow_with_retries => {}
     }
 }
 
@@ -52,28 +55,34 @@ async fn follow(
     changes: &mpsc::Sender<RuntimeChange>,
     version: &mut Option<String>,
 ) -> ClusterError {
-    let listed: Result<Listed<Pod>, _> = inner.cluster.list(PODS, &inner.options.pods()).await;
+    let listed: Result<Listed<Pod>, _> = inner
+        .cluster
+        .list(PODS, &inner.options.pod_selector())
+        .await;
     let listed = match listed {
         Ok(listed) => listed,
         Err(error) => return error,
     };
-    let named = listed
+
+    let pods_by_name = listed
         .items
         .into_iter()
         .filter_map(|pod| Some((pod.metadata.name.clone()?, pod)));
-    *inner.pods.lock() = named.collect();
-    let mut at = listed.metadata.resource_version;
-    // What happened before the listing was not reported: the reconciler lists everything, too.
-    tell(changes, [RuntimeChange::Relist]).await;
+    *inner.pods.lock() = pods_by_name.collect();
+
+    // Changes from before this listing were not reported, so the reconciler must list again too.
+    send_all(changes, [RuntimeChange::Relist]).await;
+
+    let mut resume_version = listed.metadata.resource_version;
     loop {
-        *version = Some(at.clone());
-        if let Err(error) = watch(inner, changes, &mut at).await {
+        *version = Some(resume_version.clone());
+        if let Err(error) = watch(inner, changes, &mut resume_version).await {
             return error;
         }
     }
 }
 
-async fn tell(
+async fn send_all(
     changes: &mpsc::Sender<RuntimeChange>,
     news: impl IntoIterator<Item = RuntimeChange>,
 ) {
@@ -92,14 +101,16 @@ async fn watch(
     let cluster = &inner.cluster;
     let explain = |error: &kube::Error| cluster.explain(Verb::Watch, PODS, "", error);
     let pods: Api<Pod> = Api::namespaced(cluster.client(), cluster.namespace());
-    let wanted = WatchParams::default()
-        .labels(&inner.options.pods())
-        .timeout(WATCH_S);
-    let events = timeout(SILENCE, pods.watch(&wanted, version)).await;
+
+    let params = WatchParams::default()
+        .labels(&inner.options.pod_selector())
+        .timeout(WATCH_TIMEOUT_S);
+    let events = timeout(SILENCE_TIMEOUT, pods.watch(&params, version)).await;
     let events = events.map_err(|_| ClusterError::Silent)?;
     let mut events = pin!(events.map_err(|error| explain(&error))?);
+
     loop {
-        let event = timeout(SILENCE, events.next()).await;
+        let event = timeout(SILENCE_TIMEOUT, events.next()).await;
         let event = match event.map_err(|_| ClusterError::Silent)? {
             None => return Ok(()),
             Some(event) => event.map_err(|error| explain(&error))?,
@@ -113,14 +124,18 @@ async fn watch(
             }
             WatchEvent::Error(status) => return Err(explain(&kube::Error::Api(status))),
         };
-        if let Some(at) = &pod.metadata.resource_version {
-            version.clone_from(at);
+
+        if let Some(pod_version) = &pod.metadata.resource_version {
+            version.clone_from(pod_version);
         }
+
         let name = pod.metadata.name.clone().unwrap_or_default();
-        let before = match is_gone {
-            true => inner.pods.lock().remove(&name),
-            false => inner.pods.lock().insert(name, pod.clone()),
+        let before = if is_gone {
+            inner.pods.lock().remove(&name)
+        } else {
+            inner.pods.lock().insert(name, pod.clone())
         };
+
         let store = &inner.options.store_id;
         let mut news = observe::changes(before.as_ref(), &pod, store);
         for change in &mut news {
@@ -133,7 +148,8 @@ async fn watch(
         } else {
             news.extend(blocked::change(before.as_ref(), &pod));
         }
+
         tracing::debug!(?news, "a pod changed");
-        tell(changes, news).await;
+        send_all(changes, news).await;
     }
 }

@@ -1,7 +1,8 @@
-//! Zones of pods: a label of the machines that run them, or else each machine by itself.
+//! The zones of pods, which come from a label of the machines that run them.
 //!
-//! Machines are objects outside of the namespace. Reading them takes a ClusterRole, which `deploy/kubernetes/overlays/zones`
-//! has. Without it or the label, the machine's name is the zone: validators that share a host fail together in any case.
+//! Machines (`Node` objects) belong to no namespace, so reading them takes a ClusterRole, such as
+//! the one in `deploy/kubernetes/overlays/zones`. Without that role or the label, each machine is a
+//! zone of its own, named after it: validators that share a host fail together in any case.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::{
     Inner,
     cluster::{ClusterError, Resource, core},
-    observe::identity,
+    observe::pod_name,
 };
 
 const NODES: Resource = core("nodes");
@@ -24,12 +25,14 @@ fn machine(pod: &Pod) -> Option<&String> {
     pod.spec.as_ref()?.node_name.as_ref()
 }
 
-/// Returns the zone of a machine that has no other. A name may have 253 characters, so a long one ends in its digest.
+/// Returns the zone of a machine without a zone label. A machine's name may have 253 characters, so
+/// a name that is too long for a zone is truncated, and ends in a part of its digest.
 fn zone_of_host(name: &str) -> Option<Zone> {
     name.parse().ok().or_else(|| {
         let digest = Hash::sha256(name.as_bytes()).to_string();
-        let (start, end) = (name.get(..Zone::MAX_LEN - 9)?, digest.get(2..10)?);
-        format!("{start}-{end}").parse().ok()
+        let prefix = name.get(..Zone::MAX_LEN - 9)?;
+        let short_digest = digest.get(2..10)?;
+        format!("{prefix}-{short_digest}").parse().ok()
     })
 }
 
@@ -37,12 +40,12 @@ impl Inner {
     /// Reads the zones of machines that run these pods, each machine once.
     pub(super) async fn read_zones(&self, pods: &[Pod]) {
         for name in pods.iter().filter_map(machine) {
-            if self.zones.lock().contains_key(name) {
+            if self.machine_zones.lock().contains_key(name) {
                 continue;
             }
+
             let path = format!("/api/v1/nodes/{name}");
-            let read = self.cluster.read(NODES, &path);
-            let zone = match read.await {
+            let zone = match self.cluster.read(NODES, &path).await {
                 Ok(object) => {
                     let label = object["metadata"]["labels"][LABEL].as_str();
                     label.and_then(|text| text.parse().ok())
@@ -51,7 +54,8 @@ impl Inner {
                 // The next listing asks again.
                 Err(_) => return,
             };
-            let mut zones = self.zones.lock();
+
+            let mut zones = self.machine_zones.lock();
             if zones.len() >= MAX_MACHINES {
                 zones.clear();
             }
@@ -59,26 +63,32 @@ impl Inner {
         }
     }
 
-    /// Returns the machines that are this zone by themselves, which no rule about the label keeps a pod off.
-    pub(super) fn hosts_named(&self, zone: Option<&Zone>) -> BTreeSet<String> {
-        let known = self.zones.lock();
-        let hosts = known.iter().filter(|(name, label)| {
-            label.is_none() && zone.is_some() && zone_of_host(name).as_ref() == zone
-        });
-        hosts.map(|(name, _)| name.clone()).collect()
+    /// Returns the machines without a zone label that form `zone` by their name. An affinity on the
+    /// label cannot keep a pod off these machines.
+    pub(super) fn unlabelled_machines_in(&self, zone: Option<&Zone>) -> BTreeSet<String> {
+        self.machine_zones
+            .lock()
+            .iter()
+            .filter(|(name, label)| {
+                label.is_none() && zone.is_some() && zone_of_host(name).as_ref() == zone
+            })
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
-    /// Adds the machine to an instance that one of these pods runs, where its zone is known.
-    pub(super) fn locate(&self, found: &mut ListedInstance, pods: &[Pod]) {
-        let token = &found.instance.runtime_handle;
-        let runs = |pod: &&Pod| token.split('/').next() == Some(identity(pod).0);
-        let Some(name) = pods.iter().find(runs).and_then(machine) else {
+    /// Sets the machine of an instance, if its pod is among `pods` and the machine's zone is known.
+    pub(super) fn locate(&self, listed: &mut ListedInstance, pods: &[Pod]) {
+        // The handle has the form `<pod name>/<uid>`.
+        let handle = &listed.instance.runtime_handle;
+        let runs_instance = |pod: &&Pod| handle.split('/').next() == Some(pod_name(pod));
+        let Some(name) = pods.iter().find(runs_instance).and_then(machine) else {
             return;
         };
-        // A machine that was not read yet may have a label.
-        let known = self.zones.lock().get(name).cloned();
-        let zone = known.and_then(|label| label.or_else(|| zone_of_host(name)));
-        found.instance.machine = zone.map(|zone| Machine {
+
+        // A machine that has not been read yet gets no zone, because it may have a zone label.
+        let cached_label = self.machine_zones.lock().get(name).cloned();
+        let zone = cached_label.and_then(|label| label.or_else(|| zone_of_host(name)));
+        listed.instance.machine = zone.map(|zone| Machine {
             name: name.clone(),
             zone: Some(zone),
         });

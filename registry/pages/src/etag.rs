@@ -10,10 +10,12 @@ pub fn of(body: &str) -> String {
 
 /// Returns whether the client holds the body with this tag.
 pub fn is_cached(headers: &HeaderMap, current: &str) -> bool {
-    let cached = headers.get(header::IF_NONE_MATCH);
-    let cached = cached.and_then(|tags| tags.to_str().ok());
-    cached.is_some_and(|tags| {
-        let mut tags = tags.split(',').map(str::trim);
-        tags.any(|tag| tag.trim_start_matches("W/") == current)
-    })
+    headers
+        .get(header::IF_NONE_MATCH)
+        .and_then(|tags| tags.to_str().ok())
+        .is_some_and(|tags| {
+            tags.split(',')
+                .map(str::trim)
+                .any(|tag| tag.trim_start_matches("W/") == current)
+        })
 }

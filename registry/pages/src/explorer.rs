@@ -1,7 +1,7 @@
 //! The explorer on a JSON-RPC port, at the same paths as on the registry's.
 //!
-//! The page's calls are not admitted because their `Origin` equals their `Host`. A stranger's page
-//! achieves that too, by pointing its own name at this machine (DNS rebinding).
+//! An `Origin` that equals the `Host` is not enough to admit the page's calls. An attacker's page
+//! can achieve the same by pointing its own name at this machine (DNS rebinding).
 
 use axum::{
     Router,

@@ -1,4 +1,4 @@
-//! The files, which are part of this program.
+//! The files of the dashboard and the explorer, which are embedded in the binary.
 
 use std::sync::LazyLock;
 
@@ -24,7 +24,7 @@ impl File {
     /// Returns the file that a page loads from this path.
     pub fn at(path: &str) -> Option<&'static Self> {
         let name = path.strip_prefix(FILES_PATH)?;
-        LOADED.iter().find(|file| file.name == name)
+        ASSETS.iter().find(|file| file.name == name)
     }
 
     fn new(name: &'static str, media_type: &'static str, text: &'static str) -> Self {
@@ -60,8 +60,9 @@ pub static REFERENCE: LazyLock<File> = LazyLock::new(|| included!("reference.htm
 /// The explorer as a page of its own.
 pub(crate) static EXPLORER: LazyLock<File> = LazyLock::new(|| included!("explorer.html", HTML));
 
-static LOADED: LazyLock<Vec<File>> = LazyLock::new(|| {
-    let looks = [
+/// The style sheets, the icon and the scripts that the pages load.
+static ASSETS: LazyLock<Vec<File>> = LazyLock::new(|| {
+    let styles_and_icon = [
         included!("style.css", STYLE),
         included!("explorer.css", STYLE),
         included!("icon.svg", "image/svg+xml"),
@@ -131,5 +132,10 @@ static LOADED: LazyLock<Vec<File>> = LazyLock::new(|| {
         "explorer/values",
         "explorer/wallet",
     ];
-    looks.into_iter().chain(dashboard).chain(explorer).collect()
+
+    styles_and_icon
+        .into_iter()
+        .chain(dashboard)
+        .chain(explorer)
+        .collect()
 });

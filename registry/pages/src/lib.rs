@@ -22,7 +22,7 @@ pub fn serve(file: &File, other_server: Option<&str>, request: &HeaderMap) -> Re
     let headers = [
         (header::CONTENT_TYPE, file.media_type),
         (header::ETAG, file.tag.as_str()),
-        // The page of a newer release is seen at once.
+        // Browsers must revalidate, so that they show the page of a newer release at once.
         (header::CACHE_CONTROL, "no-cache"),
         (header::CONTENT_SECURITY_POLICY, policy.as_str()),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

@@ -6,8 +6,8 @@ use rustix::fs::statvfs;
 
 use super::RuntimeFault;
 
-/// Space that must remain free. Small on purpose: a needless refusal would block a recovery, and `disk_nearly_full`
-/// warns much earlier.
+/// Space that must remain free. It is small on purpose: a needless refusal would block a recovery,
+/// and `disk_nearly_full` warns much earlier.
 const RESERVE_BYTES: u64 = 32 << 20;
 /// Unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -15,13 +15,15 @@ const BLOCK_BYTES: u64 = 512;
 /// Checks that `bytes` more fit on the disk of `path`, which need not exist yet.
 ///
 /// # Errors
-/// When they do not.
+/// When the disk has too little free space.
 pub fn ensure_room(path: &Path, bytes: u64) -> Result<(), RuntimeFault> {
     let needed = bytes.saturating_add(RESERVE_BYTES);
     let disk = path.ancestors().find_map(|path| statvfs(path).ok());
     // Some file systems report no size at all.
     let disk = disk.filter(|disk| disk.f_blocks > 0);
-    match disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
+    let free_bytes = disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+
+    match free_bytes {
         Some(free) if free < needed => Err(RuntimeFault::NoSpace {
             path: path.to_owned(),
             free,
@@ -31,7 +33,8 @@ pub fn ensure_room(path: &Path, bytes: u64) -> Result<(), RuntimeFault> {
     }
 }
 
-/// Returns the space allocated to the files under a directory. Files that vanish meanwhile count as empty.
+/// Returns the space allocated to the files under a directory. Files that vanish during the scan
+/// count as empty.
 pub fn used_bytes(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries

@@ -1,7 +1,8 @@
-//! What starts and stops nodes, as the registry sees it: the trait [`Runtime`], and why a runtime fails.
+//! The [`Runtime`] trait, through which the registry starts and stops nodes, and its errors.
 //!
-//! A runtime knows nothing about chains or genesis: it starts an instance for a label and a generation, finds
-//! the instances that an earlier process started, and reports when one ended.
+//! A runtime knows nothing about chains or genesis. It starts an *instance* (a process, container
+//! or pod) for a node's label and spawn attempt, finds the instances that an earlier registry
+//! process started, and reports when an instance has ended.
 
 pub mod disk;
 mod node;
@@ -27,7 +28,7 @@ pub use node::{NodeFile, ReaderSpec, crash_of, node_settings, settings_digest};
 
 /// File with the key in a node's data directory.
 pub const KEY_FILE: &str = "node.key";
-/// Most changes that wait to be handled; a watcher waits when the queue is full.
+/// Capacity of the queue of unhandled changes. A runtime's watcher waits while the queue is full.
 pub const CHANGE_QUEUE: usize = 256;
 
 /// A request to a runtime.
@@ -152,7 +153,7 @@ pub enum RuntimeFault {
         /// The fault, and what a person might do.
         detail: String,
     },
-    /// The file is no program.
+    /// The file is not executable.
     #[error("{path} is not an executable file")]
     NoProgram {
         /// Path of the file.
@@ -176,7 +177,7 @@ pub enum RuntimeFault {
         /// First JSON-RPC port that was tried.
         rpc: u16,
     },
-    /// The node must not be running for this.
+    /// The request requires that the node is stopped.
     #[error("{instance} runs; it is to be stopped first")]
     Running {
         /// The running instance.
@@ -200,7 +201,7 @@ pub enum RuntimeFault {
         /// Address of the machine.
         machine: String,
     },
-    /// Engines have different images of one name.
+    /// Docker engines have different images under the same name.
     #[error("{name} is another image on the machine {machine}; load the same one on every machine")]
     OtherImage {
         /// Name of the image.
@@ -231,7 +232,7 @@ impl RuntimeFault {
         }
     }
 
-    /// Returns the fault of a file.
+    /// Returns a function that turns an I/O error into a fault of the file at `path`.
     pub fn file(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
         move |source| Self::File { path, source }
@@ -257,8 +258,9 @@ impl RuntimeError {
 
 /// Starts and stops instances of nodes.
 ///
-/// A replica that was paused may make one call after its successor has made the same or later ones. So every call is idempotent, and
-/// names an instance by its token or a node by its label, which is never reused.
+/// A registry replica that was paused may make one more call after its successor has made the same
+/// call or later ones. Every call is therefore idempotent, and names an instance by its runtime
+/// handle or a node by its label, which is never reused.
 pub trait Runtime: Send + Sync {
     /// Returns a name for people: `process`, `docker`, …
     fn name(&self) -> &'static str;
@@ -266,23 +268,23 @@ pub trait Runtime: Send + Sync {
     /// Returns the runtime's capabilities.
     fn capabilities(&self) -> RuntimeCapabilities;
 
-    /// Starts an instance: a new one, or one that ended, with its data. After an error nothing runs. An
-    /// instance that runs already is returned as it is.
+    /// Starts a new instance, or restarts an ended instance with its data. An instance that is
+    /// already running is returned as it is. After an error, nothing runs.
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>>;
 
-    /// Finds a release that an operator names: the path of a program, or an image. Returns the name by which
-    /// [`SpawnSpec::program_path_or_image`] means exactly this one from now on.
+    /// Finds a release that an operator names: the path of a program, or an image. Returns a name
+    /// that pins exactly this release when used as [`SpawnSpec::program_path_or_image`].
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>>;
 
-    /// Checks that a new node could be started now with this release (`None`: the configured one), as far as that can be
-    /// known without starting one. Cheap enough for every listing.
+    /// Checks that a new node could be started with `release`, or with the configured release if
+    /// `None`, as far as that can be known without starting one. Cheap enough for every listing.
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
-    /// Returns the nodes whose data is here and would be used by [`Self::spawn`], running or not, whichever store created
-    /// them. A Compose file's own volumes are not among them.
+    /// Returns the nodes that have data which [`Self::spawn`] would use, running or not, whichever
+    /// store created them. The volumes that a Compose file itself defines do not count.
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>>;
 
-    /// Returns the release in the settings, if a change of it is to start an upgrade.
+    /// Returns the configured release, if changing that setting starts an upgrade in this runtime.
     fn declared_release(&self) -> BoxFuture<'_, Option<ReleaseSetting>> {
         ready(None).boxed()
     }
@@ -292,8 +294,9 @@ pub trait Runtime: Send + Sync {
         ready(Ok(Vec::new())).boxed()
     }
 
-    /// Requests a larger volume for a node, if this runtime expands volumes and is not doing so already. Returns the requested
-    /// size, bytes. A repeated or late call never shrinks a volume.
+    /// Requests a larger volume for a node, if this runtime expands volumes and is not doing so
+    /// already. Returns the requested size in bytes. A repeated or late call never shrinks the
+    /// volume.
     fn expand<'a>(
         &'a self,
         _volume: &'a VolumeToExpand,
@@ -301,8 +304,8 @@ pub trait Runtime: Send + Sync {
         ready(Ok(None)).boxed()
     }
 
-    /// Starts a reader beside the data of a node that does not run, unless one runs. It cannot change the data, and ends by itself
-    /// when the registry has no use for it.
+    /// Starts a reader, which serves the blocks of a stopped node, unless one is running. A reader
+    /// cannot change the data, and exits by itself when the registry has no use for it.
     fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
         ready(Err(
             Attempt::Read(spec.node.clone()).failed(RuntimeFault::Disabled)
@@ -315,7 +318,7 @@ pub trait Runtime: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Whether the runtime stores a lease. Only one that is confined to a single machine does.
+    /// Returns whether the runtime stores a lease. Only runtimes confined to a single machine do.
     fn keeps_lease(&self) -> bool {
         false
     }
@@ -325,24 +328,25 @@ pub trait Runtime: Send + Sync {
         ready(Ok(None)).boxed()
     }
 
-    /// Replaces the lease, atomically and durably. It lies with the nodes' data, so no backup of the registry contains it.
+    /// Replaces the lease, atomically and durably. The lease is stored with the nodes' data, so no
+    /// backup of the registry contains it.
     fn store_lease<'a>(&'a self, _text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         ready(Err(Attempt::Lease.failed(RuntimeFault::LeaseUnsupported))).boxed()
     }
 
-    /// Lists every instance of this network, running or not, including those that an earlier process of the
-    /// registry started; reports changes from now on.
+    /// Lists every instance of this network, running or not, including the instances that an
+    /// earlier registry process started. From this call on, the runtime reports their changes.
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>>;
 
     /// Stops an instance and waits until it is gone: with SIGTERM first, then with SIGKILL.
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
-    /// Kills an instance with SIGKILL, so that its end is reported as a crash. Does not wait for it, and does nothing when it
-    /// has ended.
+    /// Kills an instance with SIGKILL, so that its exit is reported as a crash. Does not wait for
+    /// the exit, and does nothing if the instance has already ended.
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
-    /// Removes a node that this registry made and that does not run. Its data stays; returns whether there is
-    /// any. Does nothing when there is nothing to remove.
+    /// Removes a stopped node that this registry created, but keeps its data. Returns whether there
+    /// is any data. Does nothing when there is nothing to remove.
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>>;
 
     /// Destroys the key in the data of a removed node, so that nobody votes with it again.

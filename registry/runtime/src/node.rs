@@ -7,16 +7,18 @@ use axolotl_registry_core::instance::{CrashCause, SpawnSpec};
 
 use crate::RuntimeFault;
 
-/// Exit code that nodes are asked to use when their disk is full, which leaves no room for a message: `ENOSPC`.
+/// Exit code that nodes are asked to use when their disk is full, and so has no room for a message.
+/// The number is that of `ENOSPC`.
 const EXIT_DISK_FULL: i32 = 28;
 /// An archive node executes every block since the genesis, and prunes nothing.
-const ARCHIVE: [(&str, &str); 3] = [
+const ARCHIVE_NODE_SETTINGS: [(&str, &str); 3] = [
     ("SYNC", "full"),
     ("STATE_HISTORY", "all"),
     ("HISTORY_BLOCKS", "all"),
 ];
 
-/// A file that a node setting names. The runtime puts it where the node can read it, and sets the variable.
+/// A file that a node setting names. The runtime puts the file where the node can read it, and sets
+/// the variable to that path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
     /// Name of the variable.
@@ -55,7 +57,8 @@ pub struct ReaderSpec {
 }
 
 impl ReaderSpec {
-    /// The variable with its token. A reader may run an earlier release, which takes no file.
+    /// The environment variable with the reader's token. The token is not passed in a file, because
+    /// a reader may run an earlier release that does not support one.
     pub const TOKEN_VARIABLE: &str = "READER_TOKEN";
 
     /// Returns the arguments of the program, for data at this path.
@@ -64,7 +67,7 @@ impl ReaderSpec {
         all.map(str::to_owned).into()
     }
 
-    /// Returns its environment.
+    /// Returns the reader's environment variables.
     pub fn environment(&self, registry_url: &str) -> [(&'static str, String); 2] {
         [
             ("REGISTRY_URL", registry_url.to_owned()),
@@ -75,6 +78,7 @@ impl ReaderSpec {
 
 /// Returns a digest that changes when nodes need a restart to get their settings.
 pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> String {
+    // The content of a file that nodes reload is left out, because changing it needs no restart.
     let content = |file: &NodeFile| file.read().ok().filter(|_| !file.is_reloaded);
     let files: Vec<_> = files
         .iter()
@@ -83,13 +87,15 @@ pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> 
     hex::encode(Hash::sha256(format!("{environment:?}{files:?}").as_bytes()).0)
 }
 
-/// Returns the variables of a node that do not depend on its runtime: `configured`, overridden by those that the registry
-/// relies on.
+/// Returns the variables of a node that do not depend on its runtime: `configured`, overridden by
+/// the variables that the registry relies on.
 pub fn node_settings(spec: &SpawnSpec, configured: &[(String, String)]) -> Vec<(String, String)> {
     let mut required = vec![("DISK_FULL_EXIT_CODE".to_owned(), EXIT_DISK_FULL.to_string())];
     if spec.is_archive_node {
-        required.extend(ARCHIVE.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        required
+            .extend(ARCHIVE_NODE_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
+
     let mut settings = configured.to_vec();
     settings.retain(|(name, _)| required.iter().all(|(other, _)| other != name));
     settings.extend(required);

@@ -1,13 +1,15 @@
-//! Tells a call that keeps failing from one that a retry will settle, so that only the first is a warning, and only once.
+//! Distinguishes a call that keeps failing from a transient failure that a retry resolves. Only the
+//! former is logged as a warning, and only once.
 
 use std::collections::BTreeMap;
 
 use axolotl_common::NodeId;
 use parking_lot::Mutex;
 
-/// The failure in a row that is logged as a warning.
-const WARN_AT: u32 = 3;
-/// Nodes whose failures are counted: as many as a registry knows. Beyond that the counts start again.
+/// The number of consecutive failures at which a warning is logged.
+const FAILURES_UNTIL_WARNING: u32 = 3;
+/// The most nodes whose failures are counted: as many as a registry knows. Beyond that, all counts
+/// are reset.
 const MAX_NODES: usize = 1_024;
 
 /// Consecutive failures of one kind of call, by node.
@@ -15,7 +17,7 @@ const MAX_NODES: usize = 1_024;
 pub struct Retries(Mutex<BTreeMap<NodeId, u32>>);
 
 impl Retries {
-    /// Whether the last attempt for a node failed.
+    /// Returns whether the last attempt for a node failed.
     pub fn has_failed(&self, node: &NodeId) -> bool {
         self.0.lock().contains_key(node)
     }
@@ -23,13 +25,16 @@ impl Retries {
     /// Records the result of an attempt. Returns its error, if that deserves a warning now.
     pub fn lasting<'a, T, E>(&self, node: &NodeId, result: &'a Result<T, E>) -> Option<&'a E> {
         let mut counts = self.0.lock();
+
+        // A success resets the count, because only a failure inserts it again.
         let failures = counts.remove(node).unwrap_or(0).saturating_add(1);
         let error = result.as_ref().err()?;
+
         if counts.len() >= MAX_NODES {
             counts.clear();
         }
         counts.insert(node.clone(), failures);
-        (failures == WARN_AT).then_some(error)
+        (failures == FAILURES_UNTIL_WARNING).then_some(error)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Makes a new store for an existing chain, from its genesis and its authority key.
 //!
-//! For use when the registry's store is lost but the authority key was backed up. The new store must be
-//! empty: everything that it adopts is signed with that key, and nothing else may be lost.
+//! Adoption is for a registry whose store is lost, but whose authority key was backed up. The new
+//! store must be empty: all that it adopts is signed with that key, and no other data may be lost.
 
 mod carry_over;
 
@@ -39,12 +39,13 @@ use serde::de::DeserializeOwned;
 
 pub use self::carry_over::{accept_loss, carry_over, with_trails_of};
 
-/// Returns the file with the appointment of the authority key, where the genesis names another one.
+/// Returns the path of the file that appoints the authority key, which is needed if the genesis
+/// names a different key.
 pub fn appointment_path(data_dir: &Path) -> PathBuf {
     data_dir.join("appointment.json")
 }
 
-/// Reads an appointment; `None` when there is no such file.
+/// Reads an appointment. Returns `None` if there is no such file.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -57,10 +58,10 @@ pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>>
     }
 }
 
-/// The files that show a key to be the chain's authority, unless it is the one in the genesis.
+/// The files that prove a key to be the chain's authority. The key in the genesis needs no proof.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Credentials<'a> {
-    /// The appointment. That of owners comes with the chain's records.
+    /// The appointment. If owners made it, the file also contains the chain's epoch records.
     pub appointment: Option<&'a Path>,
     /// All records since the genesis.
     pub records: Option<&'a Path>,
@@ -69,7 +70,7 @@ pub struct Credentials<'a> {
 }
 
 impl Credentials<'_> {
-    /// Returns the records since the genesis, verified; none where no file has any.
+    /// Returns the verified epoch records since the genesis, or an empty list if no file has any.
     ///
     /// # Errors
     /// When a file cannot be read, or a record does not follow the one before it.
@@ -85,6 +86,7 @@ impl Credentials<'_> {
             ),
             _ => return Ok(Vec::new()),
         };
+
         if let Err(broken) = follow_records(document, &records) {
             bail!(
                 "{}: {broken}; specify a file that `axolotl snapshot verify --records` or `axolotl owner appoint` wrote \
@@ -95,8 +97,8 @@ impl Credentials<'_> {
         Ok(records)
     }
 
-    /// Returns the newest record at hand.
-    fn newest(&self, document: &GenesisDocument) -> anyhow::Result<EpochRecord> {
+    /// Returns the newest epoch record in these files, or else the record of the first epoch.
+    fn newest_record(&self, document: &GenesisDocument) -> anyhow::Result<EpochRecord> {
         let newest = match self.restart {
             Some(file) => Some(read_json(file)?),
             None => self.records(document)?.pop(),
@@ -111,9 +113,11 @@ fn read_json<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
         .with_context(name)
 }
 
-/// Makes a store in `data_dir` for the chain of `genesis`, with the authority key in `key_file`. If that key is not the one
-/// in the genesis, `credentials` name its appointment. Repeating the call
-/// with the same files changes nothing. `password` is that of encrypted keys.
+/// Makes a store in `data_dir` for the chain of `genesis`, and copies the authority key from
+/// `key_backup` to `key_file`.
+///
+/// If that key is not the one in the genesis, `credentials` name its appointment. `password`
+/// decrypts and encrypts the key files. Repeating the call with the same files changes nothing.
 ///
 /// # Errors
 /// When the files do not belong together, or the store belongs to another chain.
@@ -121,27 +125,29 @@ pub fn adopt(
     data_dir: &Path,
     key_file: &Path,
     genesis: &Path,
-    back_up: &Path,
+    key_backup: &Path,
     credentials: Credentials<'_>,
     password: Option<&str>,
 ) -> anyhow::Result<GenesisDocument> {
-    let key = read_key(back_up, password)?
-        .with_context(|| format!("{}: there is no such file", back_up.display()))?;
-    adopt_by(
+    let key = read_key(key_backup, password)?
+        .with_context(|| format!("{}: there is no such file", key_backup.display()))?;
+
+    adopt_with_signer(
         data_dir,
         genesis,
         credentials,
         &AuthoritySigner::Key(key),
         |key| {
             write_key(key_file, key, password)?;
-            // The file that `serve` will read there.
+            // Load the key file in the way that `serve` will.
             load_or_make_key(key_file, password, Some(key.public()))?;
             Ok(())
         },
     )
 }
 
-/// As [`adopt`], for an authority key that lies behind a program: only its public half is known here.
+/// Works like [`adopt`] for an authority key that an external signer holds, so that only the public
+/// key is known here.
 ///
 /// # Errors
 /// As [`adopt`].
@@ -152,10 +158,11 @@ pub fn adopt_outside(
     credentials: Credentials<'_>,
 ) -> anyhow::Result<GenesisDocument> {
     let signer = AuthoritySigner::Outside(key);
-    adopt_by(data_dir, genesis, credentials, &signer, |_| Ok(()))
+    adopt_with_signer(data_dir, genesis, credentials, &signer, |_| Ok(()))
 }
 
-/// Checks that the chain of a genesis, which was read from the file `genesis`, follows this authority key.
+/// Checks that the chain of `document` obeys the authority `key`. `genesis` is the path of the
+/// document, for error messages.
 fn check_authority(
     key: PublicKey,
     document: &GenesisDocument,
@@ -169,6 +176,7 @@ fn check_authority(
         newest.ownership.as_deref(),
         appointment,
     );
+
     match (authorities.first_authority_key, authority) {
         (Some(_), None) if newest.charter().is_some() => bail!(
             "the appointment lacks approvals: it needs the owners of more than two thirds of the seats in epoch {} (`axolotl owner \
@@ -192,51 +200,53 @@ fn check_authority(
     }
 }
 
-/// Makes room for the registry of `authority` where one was started on an empty directory and formed no chain. Its store and
-/// the key that it generated move to `unused-*`.
+/// Makes room for the registry of `authority`, if an earlier registry was started on an empty
+/// `data_dir` and formed no chain. The unused store and its generated key move to `unused-*`.
 pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result<()> {
     let directory = store::directory(data_dir);
     if !directory.is_dir() {
         return Ok(());
     }
+
     // The caller reports a store that is in use or cannot be read.
     let Ok(stored) = Store::open(&directory).and_then(|store| store.load()) else {
         return Ok(());
     };
-    let Some(start) = stored
-        .registry_starts
-        .keys()
-        .next_back()
-        .filter(|_| stored.genesis.is_none())
-    else {
+    if stored.genesis.is_some() {
+        return Ok(());
+    }
+    let Some(start) = stored.registry_starts.keys().next_back() else {
         return Ok(());
     };
-    let aside = data_dir.join(format!("unused-{}", start.id));
-    let name = || aside.display().to_string();
-    fs::create_dir_all(&aside).with_context(name)?;
-    let key = data_dir.join("authority_key");
-    if stored.authority_key != Some(authority) && key.exists() {
-        fs::rename(key, aside.join("authority_key")).with_context(name)?;
+
+    let unused_dir = data_dir.join(format!("unused-{}", start.id));
+    let name = || unused_dir.display().to_string();
+    fs::create_dir_all(&unused_dir).with_context(name)?;
+
+    let key_file = data_dir.join("authority_key");
+    if stored.authority_key != Some(authority) && key_file.exists() {
+        fs::rename(key_file, unused_dir.join("authority_key")).with_context(name)?;
     }
-    fs::rename(directory, aside.join("store")).with_context(name)
+    fs::rename(directory, unused_dir.join("store")).with_context(name)
 }
 
-/// Makes the store; `keep` writes the authority key, if it is here.
-fn adopt_by(
+/// Makes the store. `save_key` writes the authority key, unless an external signer holds it.
+fn adopt_with_signer(
     data_dir: &Path,
     genesis: &Path,
     credentials: Credentials<'_>,
     signer: &AuthoritySigner,
-    keep: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
+    save_key: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
 ) -> anyhow::Result<GenesisDocument> {
     let key = signer.public();
-    // Larger documents stay in a file, from which nodes get them.
-    let large = if is_large(genesis) {
+
+    // A genesis that is too large for the store stays in a file, from which nodes get it.
+    let large_genesis = if is_large(genesis) {
         Some(read_genesis(genesis, &env::temp_dir())?)
     } else {
         None
     };
-    let (document, summary) = match &large {
+    let (document, summary) = match &large_genesis {
         Some(head) => (head.document.clone(), head.summary()),
         None => {
             let text = user_file::read(genesis).with_context(|| genesis.display().to_string())?;
@@ -244,13 +254,16 @@ fn adopt_by(
                 .with_context(|| genesis.display().to_string())?
         }
     };
-    let newest = credentials.newest(&document)?;
+
+    let newest = credentials.newest_record(&document)?;
     let appointment = credentials
         .appointment
         .map(read_appointment)
         .transpose()?
         .flatten();
     check_authority(key, &document, &newest, appointment.as_deref(), genesis)?;
+
+    // Refuse a store of another chain or key. If the store has this chain, the call is a repeat.
     set_aside_unused(data_dir, key)?;
     let mut store = Store::open(&store::directory(data_dir))?;
     if let Some(stored) = store.load()?.genesis {
@@ -268,8 +281,9 @@ fn adopt_by(
         "the store in {} belongs to another authority key; choose an empty directory",
         data_dir.display()
     );
+
     if let AuthoritySigner::Key(key) = signer {
-        keep(key)?;
+        save_key(key)?;
     }
     if let Some(appointment) = &appointment {
         let text = serde_json::to_vec_pretty(appointment)?;
@@ -278,17 +292,19 @@ fn adopt_by(
     if store.authority()?.is_none() {
         store.write(&StoreWrite::Authority(key))?;
     }
+
     let members = &document.axolotl().validators;
     let records: Vec<NodeRecord> = members
         .iter()
         .zip(1..)
-        .map(|(member, place)| NodeRecord::of_member(member, place))
+        .map(|(member, node_number)| NodeRecord::of_member(member, node_number))
         .collect();
     store.write(&StoreWrite::Nodes(records))?;
     store.write(&StoreWrite::BallotState(RecoveryBallotState {
         store_provenance: StoreProvenance::Adopted,
         ..RecoveryBallotState::default()
     }))?;
+
     let record = document.first_epoch_record();
     let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
     let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
@@ -296,7 +312,8 @@ fn adopt_by(
         appointment,
         ..record.with_signature(signature)
     };
-    if let Some(head) = &large {
+
+    if let Some(head) = &large_genesis {
         copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
         ensure!(
             head.is_of(genesis)?,
@@ -307,6 +324,8 @@ fn adopt_by(
     if let Some(summary) = &summary {
         write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(summary)?)?;
     }
+
+    // Write the genesis last, because a repeated call takes it to mean that adoption is complete.
     store.write(&StoreWrite::Genesis(Box::new(StoredGenesis {
         document: document.value().clone(),
         hash: (!document.has_alloc()).then(|| document.hash()),
@@ -315,11 +334,11 @@ fn adopt_by(
     Ok(document)
 }
 
-/// Lets the store of an adopted chain continue with the record of a restart, which `file` holds: its validators take the
-/// place of those in the genesis. Repeating the call changes nothing.
+/// Applies the restart record in `file` to the store of an adopted chain. The record's validators
+/// replace those of the genesis. Repeating the call changes nothing.
 ///
 /// # Errors
-/// When the file holds another record, or one that nobody answers for.
+/// When the file holds another kind of record, or a restart record that is not authorised.
 pub fn adopt_restart(
     data_dir: &Path,
     document: &GenesisDocument,
@@ -332,7 +351,9 @@ pub fn adopt_restart(
         "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
         name()
     );
-    let (chain, authorities) = (document.chain(), document.axolotl().authorities());
+
+    let chain = document.chain();
+    let authorities = document.axolotl().authorities();
     ensure!(
         authorities
             .signer(&chain, signed.record.ownership.as_deref(), &signed)
@@ -341,11 +362,13 @@ pub fn adopt_restart(
         name()
     );
     check_restart(&chain, &authorities, &signed).with_context(name)?;
+
     let mut store = Store::open(&store::directory(data_dir))?;
     let number = signed.record.number;
     if store.load()?.epoch_state.in_force >= number {
         return Ok(());
     }
+
     for lost in &document.axolotl().validators {
         store.write(&StoreWrite::ForgetNode {
             managed_node_label: lost.node_id.clone(),
@@ -353,8 +376,9 @@ pub fn adopt_restart(
         })?;
     }
     let members = signed.record.members.iter().zip(1..);
-    let records = members.map(|(member, place)| NodeRecord::of_member(member, place));
+    let records = members.map(|(member, node_number)| NodeRecord::of_member(member, node_number));
     store.write(&StoreWrite::Nodes(records.collect()))?;
+
     store.write(&StoreWrite::LearnedRecord {
         signed: Box::new(signed),
         epoch: StoredEpochState {
@@ -365,17 +389,18 @@ pub fn adopt_restart(
     Ok(())
 }
 
-/// Lets the store of an adopted chain continue with the newest of [these records](Credentials::records). Repeating the call changes
-/// nothing.
+/// Advances the store of an adopted chain to the newest of [these records](Credentials::records).
+/// Repeating the call changes nothing.
 ///
 /// # Errors
 /// When the store cannot be written.
 pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
-    let known = store.load()?.epoch_state.in_force;
+    let stored_epoch = store.load()?.epoch_state.in_force;
+
     for signed in records
         .into_iter()
-        .filter(|signed| signed.record.number > known)
+        .filter(|signed| signed.record.number > stored_epoch)
     {
         let epoch = StoredEpochState {
             in_force: signed.record.number,
@@ -425,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_store_is_made_again_from_its_back_up() {
+    fn a_lost_store_is_rebuilt_from_the_genesis_and_the_authority_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let (authority, other) = (KeyPair::from_seed(&[9; 32]), KeyPair::from_seed(&[8; 32]));

@@ -32,7 +32,7 @@ use crate::{
     restored_from,
 };
 
-/// A registry that runs.
+/// A running registry.
 pub struct App {
     registry: Registry,
     address: SocketAddr,
@@ -67,26 +67,31 @@ impl App {
     async fn open(config: Config, mut store: Store, tokens: AccessTokens) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
+
         let Prepared {
             template,
             differences,
         } = {
-            let (genesis, data_dir) = (config.genesis.clone(), config.data_dir.clone());
+            let genesis = config.genesis.clone();
+            let data_dir = config.data_dir.clone();
             let prepare = move || genesis.prepare(chain.as_ref(), &data_dir);
             tokio::task::spawn_blocking(prepare).await??
         };
-        // The settings were checked without reading a large template.
+        // Repeat this check of the settings, because their validation skips large templates.
         if config.runtime != RuntimeKind::None && !template.validator_keys().is_empty() {
             bail!("{}", GenesisConfig::OWNERS_NEED_NO_RUNTIME);
         }
+
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
-        // A replica that missed a rotation, and was given the new key, still has the appointment of the old one.
-        let stored = store
+
+        // Ignore an outdated appointment file. A replica that missed a key rotation, and was then
+        // given the new key, still has the appointment of the old key.
+        let stored_generation = store
             .appointment()?
             .map_or(0, |stored| stored.authority_generation);
         let appointment = read_appointment(&appointment_path(&config.data_dir))?.filter(|own| {
-            own.authority_key == authority.public() || own.authority_generation >= stored
+            own.authority_key == authority.public() || own.authority_generation >= stored_generation
         });
         if let Some(appointment) = appointment
             .as_ref()
@@ -98,18 +103,23 @@ impl App {
                 appointment.authority_key
             );
         }
-        // A single registry leaves its store alone, so that replacing the file replaces the appointment.
-        let appointment = match config.replica.is_some() || appointment.is_none() {
-            true => store.share_appointment(appointment)?,
-            false => appointment,
+
+        // A single registry does not copy the appointment file into its store, so that replacing
+        // the file replaces the appointment.
+        let appointment = if config.replica.is_some() || appointment.is_none() {
+            store.share_appointment(appointment)?
+        } else {
+            appointment
         };
+
         let listeners = Listeners::bind(&config, &derived.ca)?;
         let (address, tls_address) = listeners.addresses();
 
         config.backups.settings.remove_stale(&config.data_dir);
         config.deprecated.warn();
-        let own = config.data_dir.join("join_token");
-        let shared = config.deprecated.join_token_file();
+
+        let join_token_file = config.data_dir.join("join_token");
+        let shared_token_file = config.deprecated.join_token_file();
         let setup = Setup {
             core: CoreSettings {
                 rules: ClusterRules {
@@ -123,10 +133,15 @@ impl App {
                 },
                 appointment,
             },
-            token_key: join_token::import(&mut store, derived.tokens, &own, shared.as_deref())?,
+            token_key: join_token::import(
+                &mut store,
+                derived.tokens,
+                &join_token_file,
+                shared_token_file.as_deref(),
+            )?,
             signing: config.signing.clone(),
-            join_token_file: own,
-            shared_token_file: shared,
+            join_token_file,
+            shared_token_file,
             admin_token: tokens.admin.clone(),
             read_token: tokens.read.clone(),
         };
@@ -135,6 +150,7 @@ impl App {
             opened.await??
         };
         let started = *registry.newest_event().borrow();
+
         tracing::info!(%address, authority = %registry.authority_key(), "listening on http://{address}");
         if config.rules.open_registration {
             tracing::warn!(
@@ -147,12 +163,12 @@ impl App {
         }
 
         let mut tasks = JoinSet::new();
-        let (changes, heard) = change_queue();
+        let (changes, change_receiver) = change_queue();
         let runtime =
             runtimes::make(&config, store_id, address, &registry, &changes, &mut tasks).await?;
         let duties = Duties {
             runtime: Arc::clone(&runtime),
-            changes: heard,
+            changes: change_receiver,
             scale_interval: config.scale_interval,
             has_stored_lease: config.replica.is_some() && !config.rules.uses_leadership_lease,
             signing: config.signing.clone(),
@@ -161,19 +177,24 @@ impl App {
             traces: config.traces,
         };
         duties.start(&registry, &mut tasks).await?;
-        let (gateway, hosts) = (config.gateway.clone(), config.hosts.clone());
+
         let api = Api::new(
             registry.clone(),
             runtime,
-            gateway,
-            hosts,
+            config.gateway.clone(),
+            config.hosts.clone(),
             config.backups.clone(),
         );
         tasks.spawn(api.publish_live());
         let router = http::router(api);
-        let own = http::operators_router(&tokens.admin, router.clone());
+        let control_router = http::operators_router(&tokens.admin, router.clone());
         let ending = registry.ending().clone();
-        tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
+        tasks.spawn(control_socket::serve(
+            config.data_dir.clone(),
+            control_router,
+            ending,
+        ));
+
         tasks.spawn(restored_from::supervise(
             config.data_dir.clone(),
             registry.clone(),
@@ -181,6 +202,7 @@ impl App {
         if let Some(command) = config.archiver {
             tasks.spawn(archiver::supervise(command, registry.clone()));
         }
+
         if let Some(expiry) = listeners.expiry() {
             registry.metrics().add_expiry(expiry);
         }
@@ -188,7 +210,8 @@ impl App {
             tracing::info!(%address, "other machines find the registry at https://…:{}", address.port());
         }
         listeners.serve(&mut tasks, router, registry.ending());
-        // The queue stays open for as long as the reconciler listens.
+
+        // Hold a sender, so that the queue of changes stays open while the reconciler listens.
         tasks.spawn({
             let ending = registry.ending().clone();
             async move {
@@ -196,6 +219,7 @@ impl App {
                 drop(changes);
             }
         });
+
         Ok(Self {
             registry,
             address,
@@ -220,7 +244,7 @@ impl App {
         &self.registry
     }
 
-    /// Runs until `stop` resolves or a part ends. The nodes that were started continue to run.
+    /// Runs until `stop` resolves or a task of the registry ends. Managed nodes keep running.
     ///
     /// # Errors
     /// When the registry had to end.
@@ -233,8 +257,9 @@ impl App {
 
     fn run(mut self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
-            // The block captures only the fields that it names.
+            // Keep the tokens following their files: the block captures only the fields it names.
             let _tokens = self.tokens;
+
             let ending = self.registry.ending().clone();
             tokio::select! {
                 () = stop => tracing::info!("the registry is shutting down; its nodes keep running"),
@@ -244,10 +269,12 @@ impl App {
                     ended.context("a registry task exited")?;
                 }
             }
+
             ending.cancel();
             while let Some(ended) = self.tasks.join_next().await {
                 ended.context("a registry task failed")?;
             }
+
             if let Some(why) = self.registry.fatal() {
                 anyhow::bail!("{why}");
             }
@@ -257,19 +284,21 @@ impl App {
     }
 }
 
-/// Returns the authority key that the settings name; the store may belong to no other.
+/// Returns the authority key that the settings name. Fails if it is not `stored_key`, the key to
+/// which the store belongs.
 pub(crate) fn authority_key(
     config: &Config,
-    on_record: Option<PublicKey>,
+    stored_key: Option<PublicKey>,
 ) -> anyhow::Result<AuthorityKey> {
     let file = &config.authority_key_file;
     let Some(command) = config.signing.clone() else {
         let password = password::of_keys(config.key_password_file.as_deref())?;
         let password = password.as_ref().map(|password| password.as_str());
-        let key = load_or_make_key(file, password, on_record)?;
+        let key = load_or_make_key(file, password, stored_key)?;
         return Ok(AuthorityKey::Here(key));
     };
-    if let Some(expected) = on_record.filter(|known| *known != command.public()) {
+
+    if let Some(expected) = stored_key.filter(|known| *known != command.public()) {
         bail!(
             "AUTHORITY_PUBLIC_KEY={}: the store belongs to authority {expected}; name that key, or another DATA_DIR",
             command.public()
@@ -285,7 +314,7 @@ pub(crate) fn authority_key(
     Ok(AuthorityKey::Outside(command))
 }
 
-/// Creates the data directory, for its owner alone.
+/// Creates the data directory, which only its owner may access.
 pub fn create_data_dir(data_dir: &Path) -> anyhow::Result<()> {
     std::fs::DirBuilder::new()
         .recursive(true)

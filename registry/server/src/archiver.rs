@@ -1,7 +1,8 @@
 //! Runs `axolotl backup --follow` as a child of the active registry, and restarts it when it exits.
 //!
-//! A process of its own keeps its memory, and storage that hangs, away from healing. It exits when its standard input closes, so
-//! it does not outlive a registry that is killed.
+//! The archiver is a separate process, so that neither its memory use nor storage that hangs can
+//! disturb healing. It exits when its standard input closes, so it does not outlive a registry that
+//! is killed.
 
 use std::{
     ffi::OsString,
@@ -21,12 +22,13 @@ use tokio::{
 
 /// Delay of the first restart; it doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
-/// Longest delay: blocks are unprotected meanwhile. A run that lasts this long resets the back-off.
+/// Longest delay of a restart. It is short because no blocks are backed up meanwhile. A run that
+/// lasts this long resets the back-off.
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Time for the archiver to exit, after which it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval at which the genesis is looked for.
-const GENESIS_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between checks of whether the chain has a genesis yet.
+const GENESIS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest line in the log; longer ones are split.
 const MAX_LINE_BYTES: u64 = 4 << 10;
 
@@ -52,14 +54,16 @@ impl fmt::Debug for ArchiverCommand {
 /// Keeps the archiver running from the genesis until the registry ends.
 pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
     let ending = registry.ending();
-    let Some(Ok(())) = ending.run_until_cancelled(genesis(&registry)).await else {
+    let Some(Ok(())) = ending.run_until_cancelled(await_genesis(&registry)).await else {
         return;
     };
+
     let mut backoff = FIRST_BACKOFF;
     while !ending.is_cancelled() {
         let started = Instant::now();
         let exit = run(&command, &registry).await;
         registry.set_archiver(None);
+
         let cause = match exit {
             Ok(None) => return,
             Ok(Some((status, Some(line)))) => {
@@ -72,21 +76,23 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
             backoff = FIRST_BACKOFF;
         }
         tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
+
         let progress = ArchiverReport {
             failure: Some(cause),
             ..Default::default()
         };
-        // It fails only when the registry is ending.
+        // The report fails only when the registry is ending.
         let _ = registry.archive_progressed(progress).await;
+
         ending.run_until_cancelled(sleep(backoff)).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
 /// Waits until there is a chain to back up.
-async fn genesis(registry: &Registry) -> Result<(), ServiceError> {
+async fn await_genesis(registry: &Registry) -> Result<(), ServiceError> {
     loop {
-        sleep(GENESIS_INTERVAL).await;
+        sleep(GENESIS_POLL_INTERVAL).await;
         let is_formed = registry.with_core(|core, _| core.state().membership.chain().is_some());
         if is_formed.await? {
             return Ok(());
@@ -94,7 +100,8 @@ async fn genesis(registry: &Registry) -> Result<(), ServiceError> {
     }
 }
 
-/// Runs the archiver once. Returns its exit status and last line; `None` if the registry ended first.
+/// Runs the archiver once. Returns its exit status and last log line, or `None` if the registry
+/// ended first.
 async fn run(
     command: &ArchiverCommand,
     registry: &Registry,
@@ -108,22 +115,25 @@ async fn run(
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
-        // A replica that loses its term drops this task.
+        // A replica that stops being the active one drops this task.
         .kill_on_drop(true)
         .spawn()?;
     registry.set_archiver(child.id());
     tracing::info!(pid = child.id(), "started the archiver");
-    // Waiting for the child would close it.
-    let input = child.stdin.take();
-    let errors = child.stderr.take().expect("it is piped");
+
+    // Take the standard input, because `wait` would close it, which makes the archiver exit.
+    let stdin = child.stdin.take();
+    let stderr = child.stderr.take().expect("it is piped");
     let mut exited = Box::pin(async move {
-        let line = forward_log(errors).await;
+        let line = forward_log(stderr).await;
         child.wait().await.map(|status| (status, line))
     });
     if let Some(exit) = registry.ending().run_until_cancelled(&mut exited).await {
         return exit.map(Some);
     }
-    drop(input);
+
+    // The registry is ending. Ask the archiver to exit by closing its standard input.
+    drop(stdin);
     if timeout(EXIT_TIMEOUT, exited).await.is_err() {
         tracing::info!("killed the archiver, which did not exit in time");
     }
@@ -131,17 +141,20 @@ async fn run(
 }
 
 /// Logs the archiver's lines until it exits; returns the last one.
-async fn forward_log(errors: ChildStderr) -> Option<String> {
-    let (mut errors, mut last) = (BufReader::new(errors), None);
+async fn forward_log(stderr: ChildStderr) -> Option<String> {
+    let mut reader = BufReader::new(stderr);
+    let mut last_line = None;
     loop {
-        let (mut bounded, mut bytes) = ((&mut errors).take(MAX_LINE_BYTES), Vec::new());
+        let mut bounded = (&mut reader).take(MAX_LINE_BYTES);
+        let mut bytes = Vec::new();
         let Ok(1..) = bounded.read_until(b'\n', &mut bytes).await else {
-            return last;
+            return last_line;
         };
+
         let line = printable(String::from_utf8_lossy(&bytes).trim()).into_owned();
         if !line.is_empty() {
             tracing::info!("archiver: {line}");
-            last = Some(line);
+            last_line = Some(line);
         }
     }
 }

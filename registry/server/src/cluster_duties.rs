@@ -1,5 +1,7 @@
-//! What the registry does in a Kubernetes cluster beside starting nodes: it keeps the lease, the disruption budget and a
-//! back-up of itself, labels pods with the roles of their nodes, and reports its events about them.
+//! What the registry does in a Kubernetes cluster besides starting nodes.
+//!
+//! It maintains its lease, the disruption budget and a backup of itself. It also labels pods with
+//! the roles of their nodes, and reports its events to Kubernetes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,22 +10,23 @@ use axolotl_registry_core::kernel::membership::disruption::DisruptionBudget;
 use axolotl_registry_kubernetes::{BackupFiles, KubernetesRuntime, Lease, Renewal};
 use tokio::time::sleep;
 
-use crate::cluster_backup::OwnFiles;
+use crate::cluster_backup::IdentityFiles;
 
-/// Interval at which roles are compared although nothing was announced.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Shortest pause between two comparisons: control streams change in bursts.
-const PAUSE: Duration = Duration::from_millis(50);
-/// Interval at which a back-up is compared although nothing was reported: the last one may have failed.
+/// Interval at which the budget and roles are reconciled even if no change was announced, and at
+/// which the renewal of tokens is retried.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
+/// Shortest pause between two reconciliations: control streams change in bursts.
+const RECONCILE_PAUSE: Duration = Duration::from_millis(50);
+/// Interval at which the backup is checked even without an event: the last write may have failed.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// Shortest pause between two back-ups: each reads the whole store, and events come in bursts.
+/// Shortest pause between two backups: each reads the whole store, and events come in bursts.
 const BACKUP_PAUSE: Duration = Duration::from_secs(2);
 
 /// Performs the duties until the registry ends.
 pub(crate) async fn perform(
     runtime: Arc<KubernetesRuntime>,
     registry: Registry,
-    own: OwnFiles,
+    identity_files: IdentityFiles,
     is_replica: bool,
 ) {
     let ended = tokio::try_join!(
@@ -31,38 +34,47 @@ pub(crate) async fn perform(
         renew_tokens(&runtime, &registry),
         keep_budget(&runtime, &registry),
         report_events(&runtime, &registry),
-        keep_backup(&runtime, &registry, &own)
+        keep_backup(&runtime, &registry, &identity_files)
     );
     if let Err(error) = ended {
         tracing::debug!(%error, "the duties in the cluster end with the registry");
     }
 }
 
-/// Keeps the lease until the registry ends. While the API server does not answer, it lapses by itself.
+/// Renews the lease until the registry ends. If the API server does not answer, the lease lapses.
 async fn keep_lease(
     runtime: &KubernetesRuntime,
     registry: &Registry,
     is_replica: bool,
 ) -> Result<(), ServiceError> {
-    let Some(me) = registry.with_core(|core, _| core.registry_start()).await? else {
+    let Some(own_start) = registry.with_core(|core, _| core.registry_start()).await? else {
         return Ok(());
     };
-    let mut lease = runtime.lease(me);
+
+    let mut lease = runtime.lease(own_start);
     if is_replica {
+        // The shared store has fenced earlier starts, so their lease can be taken at once.
         lease.succeed(
             &registry
                 .with_core(|core, _| core.recovery().durable().registry_starts.clone())
                 .await?,
         );
     }
-    let (mut was_held, mut named) = (None, None);
+
+    let mut was_held = None;
+    let mut ballot_to_write = None;
     while !registry.ending().is_cancelled() {
-        let sent = registry.now();
-        // After a failure another start may have acted: the core decides again.
-        match lease.renew(wall_ms(), named.take()).await {
+        let sent_at = registry.now();
+        // Offer each ballot only once. After a failed renewal another registry may have acted, so
+        // the core must decide again.
+        match lease.renew(wall_ms(), ballot_to_write.take()).await {
             Ok(Renewal { is_held, ballot }) => {
-                let until = if is_held { sent + Lease::TRUSTED } else { sent };
-                named = registry
+                let until = if is_held {
+                    sent_at + Lease::TRUSTED
+                } else {
+                    sent_at
+                };
+                ballot_to_write = registry
                     .call(move |core, at| core.lease().hold(at, until, ballot))
                     .await?;
                 if was_held.replace(is_held) != Some(is_held) {
@@ -76,14 +88,15 @@ async fn keep_lease(
             () = sleep(Lease::INTERVAL) => {}
         }
     }
+
     if let Err(error) = lease.release().await {
         tracing::info!(%error, "cannot release the lease: the next start waits until it expires");
     }
     Ok(())
 }
 
-/// Writes the nodes' tokens once: the last registry may have had another authority key. Without the lease this may be the
-/// one that was replaced.
+/// Rewrites the nodes' tokens once, because the previous registry may have had another authority
+/// key. Waits for the lease first: without it, this registry may be the one that was replaced.
 async fn renew_tokens(
     runtime: &KubernetesRuntime,
     registry: &Registry,
@@ -99,18 +112,21 @@ async fn renew_tokens(
         }
         tokio::select! {
             () = registry.ending().cancelled() => {}
-            () = sleep(INTERVAL) => {}
+            () = sleep(RECONCILE_INTERVAL) => {}
         }
     }
     Ok(())
 }
 
-/// Keeps budget and roles as the rules want them. Without the lease this may be an older copy beside the registry that acts,
-/// whose budget must stay.
+/// Keeps the disruption budget and the role labels as the core wants them.
+///
+/// Acts only while holding the lease. Without it, this registry may be an old copy, and must not
+/// overwrite the budget of the active registry.
 async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result<(), ServiceError> {
     let mut changed = registry.streams_changed();
     let mut budget = runtime.budget();
-    let mut in_place = None;
+    let mut last_applied = None;
+
     while !registry.ending().is_cancelled() {
         changed.mark_unchanged();
         if registry.holds_lease().await? {
@@ -119,18 +135,18 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
                 .await?;
             match budget.apply(&wanted).await {
                 Ok(validators) => {
-                    let now = DisruptionBudget {
+                    let applied = DisruptionBudget {
                         validators,
                         ..wanted
                     };
-                    if in_place.as_ref() != Some(&now) {
-                        let budget = now.clone();
+                    if last_applied.as_ref() != Some(&applied) {
+                        let budget = applied.clone();
                         registry
                             .input(move |core, at| {
                                 core.runtime().disruption_budget_applied(at, budget)
                             })
                             .await?;
-                        in_place = Some(now);
+                        last_applied = Some(applied);
                     }
                 }
                 Err(error) => {
@@ -140,32 +156,35 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
         }
         tokio::select! {
             () = registry.ending().cancelled() => {}
-            _ = changed.changed() => sleep(PAUSE).await,
-            () = sleep(INTERVAL) => {}
+            _ = changed.changed() => sleep(RECONCILE_PAUSE).await,
+            () = sleep(RECONCILE_INTERVAL) => {}
         }
     }
     Ok(())
 }
 
-/// Reports new events. One that the API server does not take is in the registry's own list, and not tried again.
+/// Reports new events to Kubernetes. An event that the API server does not accept is not retried,
+/// but remains in the registry's own list.
 async fn report_events(
     runtime: &KubernetesRuntime,
     registry: &Registry,
 ) -> Result<(), ServiceError> {
     let mut newest = registry.newest_event();
-    let mut last = *newest.borrow_and_update();
+    let mut last_event_id = *newest.borrow_and_update();
+
     loop {
         tokio::select! {
             () = registry.ending().cancelled() => return Ok(()),
             changed = newest.changed() => if changed.is_err() { return Ok(()) },
         }
         newest.mark_unchanged();
+
         loop {
-            let events = registry.events_after(last).await?;
+            let events = registry.events_after(last_event_id).await?;
             let Some(event) = events.last() else {
                 break;
             };
-            last = event.id;
+            last_event_id = event.id;
             for event in &events {
                 if let Err(error) = runtime.report(event, wall_ms()).await {
                     tracing::debug!(%error, code = event.code, "an event is not shown by kubectl");
@@ -175,29 +194,32 @@ async fn report_events(
     }
 }
 
-/// Keeps a back-up of the registry in the cluster, once there is a chain. Without the lease this may be an older copy beside
-/// the registry that acts, whose back-up must stay.
+/// Keeps a backup of the registry in the cluster, once there is a chain.
+///
+/// Acts only while holding the lease. Without it, this registry may be an old copy, and must not
+/// overwrite the backup of the active registry.
 async fn keep_backup(
     runtime: &KubernetesRuntime,
     registry: &Registry,
-    own: &OwnFiles,
+    identity_files: &IdentityFiles,
 ) -> Result<(), ServiceError> {
-    // What is worth a back-up is reported as an event.
+    // Every change that is worth a backup produces an event.
     let mut newest = registry.newest_event();
-    let mut kept = BackupFiles::new();
+    let mut last_backup = BackupFiles::new();
+
     while !registry.ending().is_cancelled() {
         newest.mark_unchanged();
         let has_chain = registry.membership().await?.genesis_hash.is_some();
         if has_chain && registry.holds_lease().await? {
-            match own.with(registry.copied_store().await?) {
-                Ok(files) if files == kept => {}
+            match identity_files.backup_with(registry.copied_store().await?) {
+                Ok(files) if files == last_backup => {}
                 Ok(files) => {
                     let bytes = files.values().map(String::len).sum();
                     registry
                         .note(move |core| core.monitoring().set_registry_backup_size(bytes))
                         .await;
                     match runtime.back_up(&files).await {
-                        Ok(()) => kept = files,
+                        Ok(()) => last_backup = files,
                         Err(error) => {
                             tracing::warn!(%error, "the registry's in-cluster backup is out of date; retrying");
                         }
@@ -206,7 +228,8 @@ async fn keep_backup(
                 Err(error) => tracing::warn!(%error, "the registry's files cannot be backed up"),
             }
         }
-        let due = async {
+
+        let next_backup_due = async {
             tokio::select! {
                 _ = newest.changed() => {}
                 () = sleep(BACKUP_INTERVAL) => {}
@@ -215,7 +238,7 @@ async fn keep_backup(
         };
         tokio::select! {
             () = registry.ending().cancelled() => {}
-            () = due => {}
+            () = next_backup_due => {}
         }
     }
     Ok(())

@@ -292,15 +292,17 @@ impl NodeSettings {
         let mut settings = Self::default();
         for (setting, value) in Self::values(sources) {
             let path = absolute(value.text.as_ref());
-            let is_created = |input| {
+            let is_created_by_registry = |input| {
                 input == Input::OrCreated
                     && sources
                         .get(Role::Registry, &setting)
                         .is_some_and(|own| own.text == value.text)
             };
-            // A file that is not here may be in the node's own volume or directory.
+
+            // Deliver a file only if it is on this machine. Any other path is passed as a variable,
+            // because it may refer to the node's own volume or directory.
             match sources.catalogue.mark::<Input>(&setting) {
-                Some(input) if path.is_file() || is_created(input) => {
+                Some(input) if path.is_file() || is_created_by_registry(input) => {
                     settings.files.push(NodeFile {
                         setting,
                         path,
@@ -308,7 +310,9 @@ impl NodeSettings {
                     });
                 }
                 _ => {
-                    if sources.catalogue.shown(&setting, &value.text) != value.text {
+                    // `shown` masks secrets, so a value that it changes contains one.
+                    let is_secret = sources.catalogue.shown(&setting, &value.text) != value.text;
+                    if is_secret {
                         settings.secret_variables.insert(setting.clone());
                     }
                     settings.environment.push((setting, value.text));
@@ -328,13 +332,13 @@ pub struct Config {
     pub tls: Option<SocketAddr>,
     /// Settings of a replica; `None`: the store is embedded.
     pub replica: Option<ReplicaConfig>,
-    /// Settings of the rules.
+    /// The rules by which the registry manages the cluster.
     pub rules: ClusterRules,
     /// Where browsers find the gateway.
     pub gateway: GatewayAddress,
     /// Names at which browsers may open the registry.
     pub hosts: OwnHosts,
-    /// What a genesis formed here is made from.
+    /// Settings of the genesis, if this registry forms a new chain.
     pub genesis: GenesisConfig,
     /// Longest time between two runs of the reconciler.
     pub scale_interval: Duration,
@@ -358,7 +362,7 @@ pub struct Config {
     pub traces: Option<Url>,
     /// Settings of the nodes that the registry starts.
     pub nodes: NodeSettings,
-    /// Whether `NODE_ENV` holds something else than settings, such as Node.js's `production`.
+    /// Whether `NODE_ENV` holds something other than settings, such as Node.js's `production`.
     pub ignores_node_env: bool,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
@@ -381,8 +385,8 @@ pub struct Config {
 }
 
 fn default_binary() -> PathBuf {
-    let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("axolotl-registry"));
-    own.with_file_name("axolotl")
+    let own_binary = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("axolotl-registry"));
+    own_binary.with_file_name("axolotl")
 }
 
 fn absolute(path: &Path) -> PathBuf {
@@ -411,6 +415,7 @@ impl ServeArgs {
                 fault,
             );
         }
+
         if self.unhealthy_after / 2 < self.health_check_interval {
             let fault = format!(
                 "UNHEALTHY_AFTER={}: must be at least twice HEALTH_CHECK_INTERVAL ({}), or one lost heartbeat is a failure",
@@ -419,23 +424,26 @@ impl ServeArgs {
             );
             faults.conflict(&["UNHEALTHY_AFTER", "HEALTH_CHECK_INTERVAL"], fault);
         }
+
         if self.signing.authority_command.is_some() != self.signing.authority_public_key.is_some() {
             faults.conflict(
                 &["AUTHORITY_PUBLIC_KEY"],
                 "AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together",
             );
         }
-        let overlaps = |tls: &SocketAddr| {
+
+        let overlaps_bind_addr = |tls: &SocketAddr| {
             tls.ip() == self.bind_addr
                 || tls.ip().is_unspecified()
                 || self.bind_addr.is_unspecified()
         };
-        if let Some(tls) = self.tls.address().filter(overlaps) {
+        if let Some(tls) = self.tls.address().filter(overlaps_bind_addr) {
             faults.distinct_ports(&[("PORT", self.port), ("TLS_PORT", tls.port())]);
         }
     }
 
-    /// Checks the secrets that exist. A pipe is left to the start, since it can be read only once.
+    /// Checks the secret files that exist. A pipe can be read only once, so it is not checked until
+    /// the registry starts.
     fn check_secrets(&self, faults: &mut Faults) {
         for (name, file, format) in [
             (
@@ -452,12 +460,14 @@ impl ServeArgs {
         if let Some(Err(error)) = self.key_password_file.as_deref().map(password::check) {
             faults.add(error);
         }
-        // Decrypting a key is slow by design, and is left to the start too.
-        let is_plain = self.key_password_file.is_none() && self.signing.authority_command.is_none();
+
+        // Decrypting a key is slow by design, so an encrypted key is also checked only at startup.
+        let has_unencrypted_key =
+            self.key_password_file.is_none() && self.signing.authority_command.is_none();
         if let Some(file) = self
             .authority_key_file
             .as_deref()
-            .filter(|file| is_plain && !is_pipe(file))
+            .filter(|file| has_unencrypted_key && !is_pipe(file))
         {
             faults.check("AUTHORITY_KEY_FILE", read_key(file, None));
         }
@@ -527,22 +537,22 @@ impl Service for ServeArgs {
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
         self.check_combinations(faults);
         self.check_secrets(faults);
-        let (listen, tls) = (
-            SocketAddr::new(self.bind_addr, self.port),
-            self.tls.address(),
-        );
+
+        let listen = SocketAddr::new(self.bind_addr, self.port);
+        let tls = self.tls.address();
         let replica = self.replica.read(listen, tls, faults);
+
         let has_store =
             replica.is_some() || axolotl_registry::store::directory(&self.data_dir).is_dir();
         let genesis =
             GenesisConfig::read(&self.genesis, self.test_timer_divisor, has_store, faults);
-        if genesis
+        let names_validators = genesis
             .as_ref()
-            .is_some_and(GenesisConfig::names_validators)
-            && self.runtime != RuntimeKind::None
-        {
+            .is_some_and(GenesisConfig::names_validators);
+        if names_validators && self.runtime != RuntimeKind::None {
             faults.add(GenesisConfig::OWNERS_NEED_NO_RUNTIME);
         }
+
         let binary = self.node_binary.clone().unwrap_or_else(default_binary);
         if self.runtime == RuntimeKind::Process && !binary.is_file() {
             faults.invalid(
@@ -552,14 +562,17 @@ impl Service for ServeArgs {
             );
         }
         let docker = DockerConfig::read(&self.docker, faults);
+
         let data_dir = absolute(&self.data_dir);
-        let or_own = |path: Option<&Path>, name| path.map_or_else(|| data_dir.join(name), absolute);
-        let nodes_dir = or_own(self.nodes_dir.as_deref(), "nodes");
+        let or_in_data_dir =
+            |path: Option<&Path>, name| path.map_or_else(|| data_dir.join(name), absolute);
+        let nodes_dir = or_in_data_dir(self.nodes_dir.as_deref(), "nodes");
         let backups = self.backups.read(sources, &data_dir, faults);
         let password_file = backups.password_file.as_deref();
         let archiver = self
             .archiver
             .read(sources, password_file, &data_dir, &nodes_dir, faults);
+
         Some(Config {
             listen,
             tls,
@@ -591,9 +604,9 @@ impl Service for ServeArgs {
             nodes: NodeSettings::new(sources),
             ignores_node_env: node_env::parse(&self.node_env.join(",")).is_none(),
             deprecated: self.deprecated,
-            admin_token_file: or_own(self.admin_token_file.as_deref(), "admin_token"),
+            admin_token_file: or_in_data_dir(self.admin_token_file.as_deref(), "admin_token"),
             read_token_file: self.read_token_file.as_deref().map(absolute),
-            authority_key_file: or_own(self.authority_key_file.as_deref(), "authority_key"),
+            authority_key_file: or_in_data_dir(self.authority_key_file.as_deref(), "authority_key"),
             key_password_file: self.key_password_file.as_deref().map(absolute),
             signing: self.signing.command(),
             data_dir,

@@ -1,8 +1,11 @@
-//! `axolotl-registry docker-filter`: stands between a registry and the socket of the Docker engine.
+//! `axolotl-registry docker-filter`: a proxy between a registry and the Docker engine's socket.
 //!
-//! The socket is as good as root on its machine. Through the filter a registry can do with it what its work takes: make, start, stop
-//! and remove containers of its own network, which get nothing of the machine but volumes of that network. `rules` says what passes.
-//! Somebody who takes over the registry can still run any image that is there, in a container as isolated as any other.
+//! Access to that socket is equivalent to root on its machine. The filter lets a registry do only
+//! what its work requires: create, start, stop and remove the containers of its own network, which
+//! can mount nothing but volumes of that network. The module `rules` defines which calls pass.
+//!
+//! An attacker who takes over the registry can still run any image on the machine, but only in a
+//! container that is as isolated as any other.
 
 mod rules;
 
@@ -22,15 +25,15 @@ use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use self::rules::{Denied, Made, Needs};
+use self::rules::{Denied, ObjectKind, Requirement};
 use crate::config::DockerFilterArgs;
 
 /// Largest body of a call, bytes: many times that of a container with a long environment.
 const MAX_BODY_BYTES: usize = 1 << 20;
-/// Most calls that are judged at once: a registry makes a few at a time.
-const CALLS_AT_ONCE: usize = 32;
+/// Limit on calls that are handled at once. A registry makes only a few at a time.
+const MAX_CONCURRENT_CALLS: usize = 32;
 
-/// Why a call gets no answer of the engine.
+/// Why a call gets no answer from the engine.
 #[derive(Debug, thiserror::Error)]
 enum Refused {
     /// The registry needs no such call.
@@ -39,7 +42,7 @@ enum Refused {
     /// The body cannot be read.
     #[error("docker-filter: the body is too large, or no JSON object")]
     Body,
-    /// More calls are being judged than a registry makes.
+    /// More calls are in progress than a registry makes.
     #[error("docker-filter: too many calls at once")]
     Busy,
     /// The engine does not answer.
@@ -65,7 +68,7 @@ impl IntoResponse for Refused {
 struct Filter {
     engine: Client,
     network: String,
-    places: Semaphore,
+    call_permits: Semaphore,
 }
 
 /// Serves the filter until it fails.
@@ -81,7 +84,7 @@ pub async fn run(args: &DockerFilterArgs) -> anyhow::Result<()> {
             .unix_socket(args.engine.as_path())
             .build()?,
         network: args.docker_network.clone(),
-        places: Semaphore::new(CALLS_AT_ONCE),
+        call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
     };
     tracing::info!(
         network = filter.network,
@@ -89,24 +92,35 @@ pub async fn run(args: &DockerFilterArgs) -> anyhow::Result<()> {
         name(),
         args.engine.display()
     );
-    let router = Router::new().fallback(pass).with_state(Arc::new(filter));
+    let router = Router::new()
+        .fallback(check_and_forward)
+        .with_state(Arc::new(filter));
     axum::serve(listener, router).await?;
     Ok(())
 }
 
-/// Judges a call, and passes it on.
-async fn pass(State(filter): State<Arc<Filter>>, request: Request) -> Result<Response, Refused> {
-    let _place = filter.places.try_acquire().map_err(|_| Refused::Busy)?;
+/// Checks a call against the rules, and forwards it to the engine if they allow it.
+async fn check_and_forward(
+    State(filter): State<Arc<Filter>>,
+    request: Request,
+) -> Result<Response, Refused> {
+    let _permit = filter
+        .call_permits
+        .try_acquire()
+        .map_err(|_| Refused::Busy)?;
     let (head, body) = request.into_parts();
-    let body = to_bytes(body, MAX_BODY_BYTES).await;
-    let mut body = body.map_err(|_| Refused::Body)?;
-    let (path, network) = (head.uri.path(), &filter.network);
-    match rules::needs(&head.method, path)? {
-        Needs::Nothing => {}
-        Needs::OwnContainer(name) => {
-            let found = filter.ask(&format!("/containers/{name}/json")).await?;
+    let mut body = to_bytes(body, MAX_BODY_BYTES)
+        .await
+        .map_err(|_| Refused::Body)?;
+
+    let path = head.uri.path();
+    let network = &filter.network;
+    match rules::requirement(&head.method, path)? {
+        Requirement::Nothing => {}
+        Requirement::OwnContainer(name) => {
+            let found = filter.inspect(&format!("/containers/{name}/json")).await?;
             let labels = found.as_ref().map(|found| &found["Config"]["Labels"]);
-            // The engine says itself that there is none.
+            // If the container does not exist, forward the call, so that the engine reports it.
             if labels.is_some_and(|labels| labels[NETWORK_LABEL] != **network) {
                 return Err(Denied::Foreign {
                     name: name.to_owned(),
@@ -114,35 +128,39 @@ async fn pass(State(filter): State<Arc<Filter>>, request: Request) -> Result<Res
                 .into());
             }
         }
-        Needs::OwnVolume(name) => filter.check_volume(name).await?,
-        Needs::Body(made) => {
+        Requirement::OwnVolume(name) => filter.check_volume(name).await?,
+        Requirement::Body(kind) => {
             let value: Value = serde_json::from_slice(&body).map_err(|_| Refused::Body)?;
             let value = value.as_object().ok_or(Refused::Body)?;
-            let volumes = match made {
-                Made::Container => rules::container(value, network)?,
-                Made::Volume => rules::volume(value, network)?,
-                Made::Network => rules::network(value, network)?,
+            let volumes = match kind {
+                ObjectKind::Container => rules::container(value, network)?,
+                ObjectKind::Volume => rules::volume(value, network)?,
+                ObjectKind::Network => rules::network(value, network)?,
             };
             for volume in volumes {
                 filter.check_volume(&volume).await?;
             }
-            // The engine reads what was judged: with each field once.
+
+            // Serialise the body again, so that the engine reads exactly what was checked. The
+            // original could contain a field twice.
             body = serde_json::to_vec(value).map_err(|_| Refused::Body)?.into();
         }
     }
-    let wanted = head
+
+    let target = head
         .uri
         .path_and_query()
-        .map_or(path, |wanted| wanted.as_str());
-    let mut call = filter.engine.request(head.method, url(wanted)).body(body);
+        .map_or(path, |target| target.as_str());
+    let mut call = filter.engine.request(head.method, url(target)).body(body);
     if let Some(kind) = head.headers.get(header::CONTENT_TYPE) {
         call = call.header(header::CONTENT_TYPE, kind);
     }
     let answer = call.send().await?;
+
     let mut response = Response::new(Body::empty());
     *response.status_mut() = answer.status();
     for (name, value) in answer.headers() {
-        // How the body is sent is for each connection to decide.
+        // Drop the hop-by-hop headers: each connection decides how the body is sent.
         if ![header::TRANSFER_ENCODING, header::CONNECTION].contains(name) {
             response.headers_mut().append(name, value.clone());
         }
@@ -157,8 +175,8 @@ fn url(path: &str) -> String {
 }
 
 impl Filter {
-    /// Asks the engine; `None` when there is no such thing.
-    async fn ask(&self, path: &str) -> Result<Option<Value>, Refused> {
+    /// Fetches the object at `path` from the engine. Returns `None` if it does not exist.
+    async fn inspect(&self, path: &str) -> Result<Option<Value>, Refused> {
         let answer = self.engine.request(Method::GET, url(path)).send().await?;
         if answer.status() == StatusCode::NOT_FOUND {
             return Ok(None);
@@ -166,27 +184,29 @@ impl Filter {
         Ok(Some(answer.error_for_status()?.json().await?))
     }
 
-    /// Refuses a volume that is neither labelled as one of the network nor mounted by a container of it, as those of a compose file
-    /// are.
+    /// Refuses a volume unless it has the network's label, or a container of the network mounts it.
+    /// The latter admits the volumes of a Compose file.
     async fn check_volume(&self, name: &str) -> Result<(), Refused> {
-        let found = self.ask(&format!("/volumes/{name}")).await?;
+        let found = self.inspect(&format!("/volumes/{name}")).await?;
         if found.is_some_and(|found| found["Labels"][NETWORK_LABEL] == *self.network) {
             return Ok(());
         }
+
         let label = format!("{NETWORK_LABEL}={}", self.network);
         let filters = json!({ "label": [label], "volume": [name] }).to_string();
         let query = reqwest::Url::parse_with_params(
             &url("/containers/json"),
             [("all", "true"), ("filters", filters.as_str())],
-        );
-        let query = query.map_err(|_| Refused::Body)?;
-        let mounting: Vec<Value> = self.engine.get(query).send().await?.json().await?;
-        match mounting.is_empty() {
-            true => Err(Denied::Foreign {
+        )
+        .map_err(|_| Refused::Body)?;
+        let mounting_containers: Vec<Value> = self.engine.get(query).send().await?.json().await?;
+
+        if mounting_containers.is_empty() {
+            return Err(Denied::Foreign {
                 name: name.to_owned(),
             }
-            .into()),
-            false => Ok(()),
+            .into());
         }
+        Ok(())
     }
 }

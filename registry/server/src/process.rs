@@ -32,21 +32,25 @@ pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     Ok(runtime)
 }
 
-/// Runs the filter until it is stopped. As the first process of a container it ends by no signal that it does not handle.
+/// Runs the filter until it is stopped. It handles the stop signals itself, because the first
+/// process of a container ignores signals for which it has no handler.
 pub async fn filter_docker(args: &DockerFilterArgs) -> anyhow::Result<()> {
     telemetry::init(LogFormat::Text, "", "info");
 
-    let requested = signals::stop_requested()?;
+    let stop_requested = signals::stop_requested()?;
     tokio::select! {
-    () = requested => Ok(()),
-    ended = docker_filter::run(args) => ended, }
+        () = stop_requested => Ok(()),
+        ended = docker_filter::run(args) => ended,
+    }
 }
 
 /// Runs the registry until it is stopped. `warnings` about its settings go to its log.
 pub fn run(config: Config, warnings: &[String]) -> ExitCode {
-    // A huge page of which little is used stays resident as a whole. On a kernel without huge pages there is
-    // nothing to turn off. Nodes that this process starts inherit the setting.
+    // Save memory: a huge page stays resident as a whole, however little of it is used. Nodes that
+    // this process starts inherit the setting. A kernel without huge pages has nothing to turn off,
+    // so an error is ignored.
     let _ = disable_transparent_huge_pages(true);
+
     telemetry::init_concise(config.log_format, store::LOG_FILTER, &config.rust_log);
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -54,6 +58,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     if config.ignores_node_env {
         tracing::warn!("NODE_ENV is ignored: it is not a list of KEY=VALUE");
     }
+
     let result = runtime().and_then(|runtime| {
         let result = runtime.block_on(serve_until_signal(config));
         runtime.shutdown_timeout(END_TIMEOUT);
@@ -71,6 +76,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
 async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
     let signalled = signals::stop_requested()?;
     tokio::spawn(log_files::rotate_own());
+
     if let Some(settings) = config.replica.clone() {
         let stop = CancellationToken::new();
         let stopping = stop.clone();
@@ -80,15 +86,17 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
         });
         return Box::pin(replica::serve(config, settings, stop)).await;
     }
+
     let app = {
-        // Opening or migrating the store has no time limit.
+        // Use a probe that always passes, because opening or migrating the store has no time limit.
         let _starting = Watchdog::start(|| async {});
         App::start(config).await?
     };
     let registry = app.registry().clone();
     let _watchdog = Watchdog::start(move || {
         let registry = registry.clone();
-        // Takes the lock on core and store. An obstacle is no reason for a restart.
+        // The probe proves that the lock on the core and the store can be taken. Its result is
+        // ignored, because being unready is no reason for a restart.
         async move { registry.unready().await }
     });
     app.run_until(signalled).await

@@ -5,8 +5,9 @@
 //!               ^                                 │
 //!               └── lease lost, or a write fails ─┘
 //! ```
-//! Safety rests on the guards of each write and on the witness ([`axolotl_registry_core::kernel::failover`]), never on time. See
-//! docs/decisions/0041-registry-replicas.md.
+//! Safety never depends on time. It rests on the guards of each write, and on the witness: the
+//! replica's own record of what it last saw in etcd ([`axolotl_registry_core::kernel::failover`]).
+//! See docs/decisions/0041-registry-replicas.md.
 
 mod files;
 mod standby;
@@ -42,19 +43,20 @@ use crate::{
     config::{Config, ReplicaConfig, RuntimeKind},
 };
 
-/// After losing a term, a replica leaves a vacancy to healthier ones for this long.
+/// After losing a term, a replica waits this long before campaigning, so that healthier ones win.
 const REJOIN_DELAY: Duration = Duration::from_secs(1);
 /// Identifies this machine until it reboots, also inside containers.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
 /// What a replica keeps from one role to the next.
 struct Replica {
     config: Config,
     etcd: Etcd,
     witness: WitnessFile,
-    own: Announcement,
+    announcement: Announcement,
     authority: PublicKey,
-    derived: Derived,
+    /// The CA and the token key, which are derived from the authority key.
+    derived_keys: Derived,
     tokens: AccessTokens,
     leadership: watch::Sender<Leadership>,
     halt: watch::Sender<Option<ChainHalt>>,
@@ -70,9 +72,10 @@ pub(crate) async fn serve(
     settings: ReplicaConfig,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    // A term that hangs is ended here, without a restart.
+    // Use a probe that always passes: the replica itself ends a term that hangs, without a restart.
     let _watchdog = Watchdog::start(|| async {});
     let replica = Arc::new(Replica::open(config, &settings).await?);
+
     let _alerts = replica.config.alerts.clone().map(|settings| {
         let alerting = alerts::run(
             settings,
@@ -90,20 +93,23 @@ pub(crate) async fn serve(
         halt: replica.halt.clone(),
     };
     let _lookout = AbortOnDropHandle::new(tokio::spawn(lookout.run()));
-    let mut handicap = Duration::ZERO;
-    while let Some((candidacy, since)) = standby::run(&replica, handicap, &stop).await? {
+
+    let mut min_campaign_delay = Duration::ZERO;
+    while let Some((candidacy, since)) = standby::run(&replica, min_campaign_delay, &stop).await? {
         let outcome = term::run(&replica, &candidacy, since, &stop).await;
+
         replica.publish(Leadership::Vacant);
         let resigned = tokio::spawn(candidacy.resign());
         if outcome.is_err() || stop.is_cancelled() {
-            // Another replica takes over at once, instead of when the lease expires.
+            // Finish resigning before the process exits, so that another replica takes over at once
+            // instead of when the lease expires.
             tokio::select! {
                 _ = resigned => {}
                 () = sleep(LEASE_TTL) => {}
             }
             return outcome;
         }
-        handicap = REJOIN_DELAY;
+        min_campaign_delay = REJOIN_DELAY;
     }
     Ok(())
 }
@@ -112,16 +118,19 @@ impl Replica {
     async fn open(config: Config, settings: &ReplicaConfig) -> anyhow::Result<Self> {
         create_data_dir(&config.data_dir)?;
         let witness = WitnessFile::open(&config.data_dir)?;
-        let local = store::directory(&config.data_dir);
-        if local.is_dir() {
-            let local = Store::open_any(&local)?;
+
+        let local_store_dir = store::directory(&config.data_dir);
+        if local_store_dir.is_dir() {
+            let local = Store::open_any(&local_store_dir)?;
             ensure!(
                 local.is_vacant()? || local.is_moved()?,
                 "STORE_URL is set, but DATA_DIR {} holds the store of a chain; move it with `axolotl registry store move --to etcd`",
                 config.data_dir.display()
             );
         }
-        let provisioned = |setting: &str, path: &std::path::Path| {
+
+        // Unlike a single registry, a replica creates no secrets: all replicas need the same ones.
+        let missing_file = |setting: &str, path: &std::path::Path| {
             format!(
                 "{setting} {}: no such file; every replica needs a copy of the same one, which `axolotl registry store init` \
                  creates for a new chain",
@@ -131,41 +140,48 @@ impl Replica {
         let key_file = &config.authority_key_file;
         ensure!(
             config.signing.is_some() || key_file.exists(),
-            provisioned("AUTHORITY_KEY_FILE", key_file)
+            missing_file("AUTHORITY_KEY_FILE", key_file)
         );
         let authority = authority_key(&config, None)?;
+
         let token = |setting, path, format| {
-            read_bearer_token(path, format)?.context(provisioned(setting, path))
+            read_bearer_token(path, format)?.context(missing_file(setting, path))
         };
         let admin_token = token(
             "ADMIN_TOKEN_FILE",
             &config.admin_token_file,
             TokenFormat::Admin,
         )?;
-        let read_token = config.read_token_file.as_deref();
-        let read_token = read_token.map(|path| token("READ_TOKEN_FILE", path, TokenFormat::Plain));
-        let read_token = read_token.transpose()?;
-        let machine = fs::read_to_string(BOOT_ID).context(BOOT_ID)?;
+        let read_token = config
+            .read_token_file
+            .as_deref()
+            .map(|path| token("READ_TOKEN_FILE", path, TokenFormat::Plain))
+            .transpose()?;
+
+        let machine = fs::read_to_string(BOOT_ID_FILE).context(BOOT_ID_FILE)?;
         let machine = machine.trim().to_owned();
-        let mut tokens = Sha256::new().chain_update(authority.public().0);
+
+        // Announce a digest of the tokens, by which other replicas notice that theirs differ.
+        let mut tokens_digest = Sha256::new().chain_update(authority.public().0);
         for secret in std::iter::once(&admin_token)
             .chain(&read_token)
             .flat_map(TokenFile::secrets)
         {
-            tokens.update(secret.reveal());
+            tokens_digest.update(secret.reveal());
         }
-        let own = Announcement {
+        let announcement = Announcement {
             url: settings.url.to_string(),
             runtime: describe_runtime(&config, &machine),
             machine,
-            tokens: hex::encode(&tokens.finalize()[..8]),
+            tokens: hex::encode(&tokens_digest.finalize()[..8]),
         };
+
         Ok(Self {
             etcd: Etcd::new(&settings.etcd)?,
             witness,
-            own,
+            announcement,
             authority: authority.public(),
-            derived: authority.derive().await?,
+            derived_keys: authority.derive().await?,
             tokens: AccessTokens::follow(admin_token, read_token),
             leadership: watch::Sender::new(Leadership::Vacant),
             halt: watch::Sender::default(),
@@ -177,7 +193,9 @@ impl Replica {
     /// Fails unless this replica's key and settings belong to the store.
     fn check_store(&self, store: &Store) -> anyhow::Result<()> {
         store.check_usable()?;
-        let (etcd, own) = (&self.etcd, self.authority);
+
+        let etcd = &self.etcd;
+        let own = self.authority;
         if let Some(found) = store.authority()? {
             ensure!(
                 found == own,

@@ -1,7 +1,9 @@
-//! Finishes the history of a restore that nobody attends, as under Helm, or whose command was interrupted.
+//! Supplies the old blocks after a restore that is unattended, as under Helm, or was interrupted.
 //!
-//! The restore names its snapshot file and data directories in the registry's own directory. While blocks are missing and no reader
-//! offers any, the active registry runs `axolotl snapshot serve` on each. The nodes verify every block, so a stale list does no harm.
+//! The restore lists its sources (the snapshot file and data directories) in the registry's own
+//! directory. A *reader* is an `axolotl snapshot serve` process, which offers the blocks of one
+//! source. While blocks are missing and no reader offers any, the active registry runs a reader on
+//! each source. The nodes verify every block, so a stale list does no harm.
 
 use std::{
     path::{Path, PathBuf},
@@ -18,11 +20,11 @@ use tokio::{process::Command, time::sleep};
 use crate::config::archiver::OWN_IMAGE;
 
 /// The list: a JSON array of absolute paths.
-const FILE: &str = "restored_from.json";
+const SOURCES_FILE: &str = "restored_from.json";
 const MAX_FILE_BYTES: u64 = 64 << 10;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Polls without an offer before a reader is started. The restore's own command offers within this time, and a second reader would
-/// read everything twice.
+/// Polls without an offer before a reader is started. The restore command makes its own offer
+/// within this time, and a second reader would read everything twice.
 const QUIET_POLLS: u32 = 5;
 /// Longest pause after a round that left blocks missing. The pause doubles from [`POLL_INTERVAL`].
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
@@ -33,7 +35,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// When a path is not UTF-8, or the file cannot be written.
 pub fn write(data_dir: &Path, paths: &[&PathBuf]) -> anyhow::Result<()> {
     let text = serde_json::to_vec(paths).context("the paths of the restore's sources")?;
-    Ok(write_atomic(&data_dir.join(FILE), &text)?)
+    Ok(write_atomic(&data_dir.join(SOURCES_FILE), &text)?)
 }
 
 /// Reads the list in a registry's data directory. It is empty unless a restore made that registry.
@@ -41,8 +43,8 @@ pub fn write(data_dir: &Path, paths: &[&PathBuf]) -> anyhow::Result<()> {
 /// # Errors
 /// When the file cannot be read.
 pub fn read(data_dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let text = read_if_there(&data_dir.join(FILE), MAX_FILE_BYTES)?;
-    let paths = text.map(|text| serde_json::from_slice(&text).context(FILE));
+    let text = read_if_there(&data_dir.join(SOURCES_FILE), MAX_FILE_BYTES)?;
+    let paths = text.map(|text| serde_json::from_slice(&text).context(SOURCES_FILE));
     Ok(paths.transpose()?.unwrap_or_default())
 }
 
@@ -53,33 +55,41 @@ pub(crate) async fn supervise(data_dir: PathBuf, registry: Registry) {
         tracing::warn!(%error, "cannot read where the chain was restored from; `axolotl snapshot serve` finishes its history");
         Vec::new()
     });
+
     let rounds = async {
         let mut backoff = POLL_INTERVAL;
-        while !paths.is_empty() && await_need(&registry).await.is_ok() {
+        while !paths.is_empty() && await_missing_reader(&registry).await.is_ok() {
             for path in &paths {
-                serve(path, &data_dir).await;
+                run_reader(path, &data_dir).await;
             }
             sleep(backoff).await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
-        // The registry exits when one of its tasks returns.
+
+        // Never return early, because the registry exits when one of its tasks returns.
         std::future::pending::<()>().await;
     };
     registry.ending().run_until_cancelled(rounds).await;
 }
 
-async fn await_need(registry: &Registry) -> Result<(), ServiceError> {
-    let mut quiet = 0;
-    while quiet < QUIET_POLLS {
+/// Waits until blocks have been missing without a reader for [`QUIET_POLLS`] consecutive polls.
+async fn await_missing_reader(registry: &Registry) -> Result<(), ServiceError> {
+    let mut quiet_polls = 0;
+    while quiet_polls < QUIET_POLLS {
         sleep(POLL_INTERVAL).await;
         let lacks_reader = registry.with_core(|core, at| core.history().lacks_reader(at.now));
-        quiet = if lacks_reader.await? { quiet + 1 } else { 0 };
+        quiet_polls = if lacks_reader.await? {
+            quiet_polls + 1
+        } else {
+            0
+        };
     }
     Ok(())
 }
 
-/// Runs one reader until it has nothing more to give. It exits by itself once a killed registry no longer answers.
-async fn serve(path: &Path, data_dir: &Path) {
+/// Runs one reader until it has no more blocks to offer. If the registry is killed, the reader
+/// exits by itself when it gets no answer.
+async fn run_reader(path: &Path, data_dir: &Path) {
     let source = path.display();
     tracing::info!(%source, "reading old blocks from the source of the restore");
     let output = Command::new(OWN_IMAGE)
@@ -91,6 +101,7 @@ async fn serve(path: &Path, data_dir: &Path) {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
+
     match output.await {
         Ok(output) => {
             let text = [output.stderr, output.stdout].concat();

@@ -13,13 +13,14 @@ use axolotl_common::{
 use axolotl_registry_core::{Now, features::health::conditions};
 use serde::{Deserialize, Serialize};
 
-/// A condition that is gone for this long is over. One that returns earlier is the same alert.
+/// A condition is resolved once it has been absent for this long. If it returns earlier, its alert
+/// stays open.
 const RESOLVED_AFTER: Duration = Duration::from_secs(10);
 /// The same event of the same node is sent again after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
-/// Open conditions, and recent events, that are remembered: more than the largest network has nodes. Further ones are
-/// not sent, since so many alerts help nobody.
-pub(super) const REMEMBERED: usize = 2_048;
+/// The most open conditions, and the most recent events, that are tracked: more than the largest
+/// network has nodes. Further alerts are not sent, since so many would help nobody.
+pub(super) const MAX_TRACKED_ALERTS: usize = 2_048;
 /// The warning about the receiver itself. It is never sent: each failure to send it would raise it again.
 const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 
@@ -27,31 +28,32 @@ const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AlertStatus {
-    /// It began, and lasts.
+    /// The condition has started and still holds.
     Firing,
-    /// It is over.
+    /// The condition has ended.
     Resolved,
-    /// It happened, and has no end.
+    /// A one-off event, which is never resolved.
     Event,
 }
 
 /// One alert, as it is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
-    /// What it says.
+    /// Whether the alert is firing, resolved, or about an event.
     pub status: AlertStatus,
-    /// How much a person is needed.
+    /// How urgently an operator must act.
     pub severity: Severity,
     /// Stable code: one of docs/codes.md.
     pub code: String,
-    /// The node that it concerns, if there is one.
+    /// The node that the alert concerns, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// The same as text, for people.
+    /// A description for people.
     pub message: String,
 }
 
-type Subject = (String, Option<NodeId>);
+/// Identifies what an alert is about: its code, and the node that it concerns.
+type AlertKey = (String, Option<NodeId>);
 
 impl From<HealthCondition> for Alert {
     fn from(condition: HealthCondition) -> Self {
@@ -66,17 +68,18 @@ impl From<HealthCondition> for Alert {
 }
 
 impl Alert {
-    /// Returns the section of the manual that says what to do, in the form that the Prometheus rules use.
+    /// Returns the section of the manual that says what to do, in the form that the Prometheus
+    /// rules use.
     pub(super) fn runbook(&self) -> String {
-        let alert = match (self.status, conditions::policy(&self.code)) {
+        let rule_name = match (self.status, conditions::policy(&self.code)) {
             (AlertStatus::Event, _) => conditions::event_policy(&self.code).prometheus_alert_name,
             (_, Some(policy)) => policy.prometheus_alert_name,
             (_, None) => conditions::UNDECLARED
                 .prometheus_alert_name
                 .filter(|_| self.severity > Severity::Info),
         };
-        alert.map_or("docs/codes.md".to_owned(), |alert| {
-            format!("docs/runbooks.md#{}", alert.to_lowercase())
+        rule_name.map_or("docs/codes.md".to_owned(), |name| {
+            format!("docs/runbooks.md#{}", name.to_lowercase())
         })
     }
 
@@ -88,23 +91,26 @@ impl Alert {
         self
     }
 
-    fn subject(&self) -> Subject {
+    fn key(&self) -> AlertKey {
         (self.code.clone(), self.node.clone())
     }
 
-    /// Returns whether an older alert need not be sent once there is this one: only the newest state of a condition counts.
+    /// Returns whether this alert makes `older` obsolete. Only the newest state of a condition
+    /// needs to be sent.
     pub(super) fn replaces(&self, older: &Self) -> bool {
         let is_event = |alert: &Self| alert.status == AlertStatus::Event;
         self.code == older.code && self.node == older.node && is_event(self) == is_event(older)
     }
 }
 
+/// The alert about a condition that is not resolved yet.
 #[derive(Clone, Debug)]
-struct Open {
+struct OpenAlert {
     alert: Alert,
+    /// How long the condition must last before the alert fires.
     delay: Duration,
-    first_seen: Now,
-    last_seen: Now,
+    first_seen_at: Now,
+    last_seen_at: Now,
     is_sent: bool,
 }
 
@@ -112,19 +118,19 @@ struct Open {
 #[derive(Clone, Debug)]
 pub struct AlertBook {
     timer_divisor: u32,
-    least: Severity,
-    open: BTreeMap<Subject, Open>,
-    events: BTreeMap<Subject, Now>,
+    min_severity: Severity,
+    open_alerts: BTreeMap<AlertKey, OpenAlert>,
+    event_sent_at: BTreeMap<AlertKey, Now>,
 }
 
 impl AlertBook {
-    /// Returns an empty book, which ignores what is below a severity.
-    pub fn new(least: Severity) -> Self {
+    /// Returns an empty book, which ignores alerts below `min_severity`.
+    pub fn new(min_severity: Severity) -> Self {
         Self {
-            least,
+            min_severity,
             timer_divisor: 1,
-            open: BTreeMap::new(),
-            events: BTreeMap::new(),
+            open_alerts: BTreeMap::new(),
+            event_sent_at: BTreeMap::new(),
         }
     }
 
@@ -137,72 +143,79 @@ impl AlertBook {
         }
     }
 
-    /// Takes over the alerts that an earlier process fired. They count as seen until `known_at`, when this one knows which nodes
-    /// have failed.
-    pub(super) fn resume(&mut self, firing: impl Iterator<Item = Alert>, known_at: Now) {
+    /// Takes over the alerts that an earlier process fired. Their conditions count as seen until
+    /// `failures_known_at`, because this process does not know earlier which nodes have failed.
+    pub(super) fn resume(&mut self, firing: impl Iterator<Item = Alert>, failures_known_at: Now) {
         for alert in firing {
-            let open = Open {
+            let open = OpenAlert {
                 alert,
                 delay: Duration::ZERO,
-                first_seen: Now::ZERO,
-                last_seen: known_at,
+                first_seen_at: Now::ZERO,
+                last_seen_at: failures_known_at,
                 is_sent: true,
             };
-            self.open.insert(open.alert.subject(), open);
+            self.open_alerts.insert(open.alert.key(), open);
         }
     }
 
-    /// Compares the status with the open alerts. Returns those that have lasted long enough and those that are over.
+    /// Compares the status with the open alerts. Returns the alerts whose conditions have lasted
+    /// long enough to fire, or have ended.
     pub fn compare(&mut self, now: Now, status: &StatusResponse) -> Vec<Alert> {
         self.follow(now, conditions::of(status))
     }
 
-    /// As [`Self::compare`], for conditions that are in no status.
+    /// Works like [`Self::compare`], but takes the conditions directly instead of from a status.
     pub(crate) fn follow(
         &mut self,
         now: Now,
         conditions: impl IntoIterator<Item = HealthCondition>,
     ) -> Vec<Alert> {
         for condition in conditions {
-            // One that only fails a check is explained by others. It would also keep its own alert from firing later.
-            let is_quiet =
+            // Skip an informational condition that only fails a status check: other conditions
+            // explain it. Tracking it would also keep a later alert with the same key from firing.
+            let only_fails_check =
                 condition.severity == Severity::Info && condition.fails_status_check_from.is_some();
-            let (delay, alert) = (
-                Duration::from_secs(condition.alert_delay_s),
-                Alert::from(condition),
-            );
-            if is_quiet || alert.severity < self.least || alert.code == UNDELIVERED_WARNING {
+            let delay = Duration::from_secs(condition.alert_delay_s);
+            let alert = Alert::from(condition);
+            let is_ignored = only_fails_check
+                || alert.severity < self.min_severity
+                || alert.code == UNDELIVERED_WARNING;
+            if is_ignored {
                 continue;
             }
-            let has_room = self.open.len() < REMEMBERED;
-            match self.open.entry(alert.subject()) {
+
+            let has_room = self.open_alerts.len() < MAX_TRACKED_ALERTS;
+            match self.open_alerts.entry(alert.key()) {
                 Entry::Occupied(open) => {
                     let open = open.into_mut();
-                    open.last_seen = open.last_seen.max(now);
+                    open.last_seen_at = open.last_seen_at.max(now);
                     if !open.is_sent {
                         open.alert = alert;
                     }
                 }
-                Entry::Vacant(place) if has_room => {
-                    place.insert(Open {
+                Entry::Vacant(vacant) if has_room => {
+                    vacant.insert(OpenAlert {
                         alert,
                         delay,
-                        first_seen: now,
-                        last_seen: now,
+                        first_seen_at: now,
+                        last_seen_at: now,
                         is_sent: false,
                     });
                 }
                 Entry::Vacant(_) => {}
             }
         }
+
         let mut alerts = Vec::new();
-        self.open.retain(|_, open| {
-            let is_over = now.saturating_sub(open.last_seen) >= RESOLVED_AFTER / self.timer_divisor;
-            let lasts =
-                open.last_seen.saturating_sub(open.first_seen) >= open.delay / self.timer_divisor;
+        self.open_alerts.retain(|_, open| {
+            let is_over =
+                now.saturating_sub(open.last_seen_at) >= RESOLVED_AFTER / self.timer_divisor;
+            let has_outlasted_delay = open.last_seen_at.saturating_sub(open.first_seen_at)
+                >= open.delay / self.timer_divisor;
+
             if is_over && open.is_sent {
                 alerts.push(open.alert.clone().resolved());
-            } else if lasts && !open.is_sent {
+            } else if has_outlasted_delay && !open.is_sent {
                 open.is_sent = true;
                 alerts.push(open.alert.clone());
             }
@@ -211,12 +224,13 @@ impl AlertBook {
         alerts
     }
 
-    /// Returns the alert about an event, unless it is below the severity, was sent lately, or is a condition, which
-    /// [`compare`](Self::compare) finds.
+    /// Returns the alert about an event, unless the event is below the minimum severity, was sent
+    /// recently, or reports a condition, which [`compare`](Self::compare) handles.
     pub fn event(&mut self, now: Now, event: &Event) -> Option<Alert> {
-        let severity = severity_of(event).filter(|severity| *severity >= self.least)?;
-        self.events
+        let severity = severity_of(event).filter(|severity| *severity >= self.min_severity)?;
+        self.event_sent_at
             .retain(|_, sent| now.saturating_sub(*sent) < REPEAT_AFTER);
+
         let alert = Alert {
             status: AlertStatus::Event,
             severity,
@@ -224,16 +238,19 @@ impl AlertBook {
             node: event.node.clone(),
             message: event.message.clone(),
         };
-        let subject = alert.subject();
-        if self.events.contains_key(&subject) || self.events.len() >= REMEMBERED {
+        let key = alert.key();
+        let was_sent_recently = self.event_sent_at.contains_key(&key);
+        if was_sent_recently || self.event_sent_at.len() >= MAX_TRACKED_ALERTS {
             return None;
         }
-        self.events.insert(subject, now);
+
+        self.event_sent_at.insert(key, now);
         Some(alert)
     }
 }
 
-/// Whether an event only shows that a zone under maintenance goes or returns.
+/// Returns whether an event is the expected exit or failure of a node whose zone is under
+/// maintenance.
 pub(super) fn is_planned(event: &Event, status: &StatusResponse) -> bool {
     matches!(event.kind, EventKind::Exited | EventKind::Failure)
         && event

@@ -1,9 +1,10 @@
-//! The conditions that the receiver may take for open. They are kept in the store, so that the next process, after a restart or a
-//! failover, resolves them and repeats only what was not delivered. Pure.
+//! The alerts that the receiver may consider open. They are kept in the store, so that the next
+//! process, after a restart or a failover, can resolve them and resends only the undelivered ones.
+//! This module is pure.
 
 use serde::{Deserialize, Serialize};
 
-use super::book::{Alert, AlertStatus, REMEMBERED};
+use super::book::{Alert, AlertStatus, MAX_TRACKED_ALERTS};
 
 /// The newest message about each condition, until its resolution is delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,13 +17,14 @@ struct Entry {
 }
 
 impl Journal {
-    /// Records an alert that is about to be queued. When the journal is full, the oldest entry goes.
+    /// Records an alert that is about to be queued. A full journal drops its oldest entry.
     pub(super) fn queue(&mut self, alert: &Alert) {
         if alert.status == AlertStatus::Event {
             return;
         }
+
         self.0.retain(|entry| !alert.replaces(&entry.alert));
-        if self.0.len() >= REMEMBERED {
+        if self.0.len() >= MAX_TRACKED_ALERTS {
             self.0.remove(0);
         }
         self.0.push(Entry {
@@ -39,16 +41,22 @@ impl Journal {
         });
     }
 
+    /// Returns the alerts that are firing, whether delivered or not.
     pub(super) fn firing(&self) -> impl Iterator<Item = Alert> {
-        let alerts = self.0.iter().map(|entry| &entry.alert);
-        alerts
+        self.0
+            .iter()
+            .map(|entry| &entry.alert)
             .filter(|alert| alert.status == AlertStatus::Firing)
             .cloned()
     }
 
+    /// Returns the alerts that the receiver has not accepted yet.
     pub(super) fn undelivered(&self) -> Vec<Alert> {
-        let entries = self.0.iter().filter(|entry| !entry.delivered);
-        entries.map(|entry| entry.alert.clone()).collect()
+        self.0
+            .iter()
+            .filter(|entry| !entry.delivered)
+            .map(|entry| entry.alert.clone())
+            .collect()
     }
 }
 

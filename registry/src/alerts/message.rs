@@ -15,14 +15,14 @@ pub const SIGNATURE_HEADER: &str = "axolotl-signature";
 pub enum Format {
     /// An object with the fields of [`Alert`], the time, and the id of the delivery.
     Json,
-    /// What Slack's incoming webhooks, and those of many others, take: one line of text.
+    /// One line of text, as the incoming webhooks of Slack and many other services accept it.
     Slack,
 }
 
 /// The JSON form of an alert.
 #[derive(Serialize)]
 struct Message<'a> {
-    /// The same in each attempt to deliver an alert, so that a receiver can drop repetitions.
+    /// Stays the same across delivery attempts, so that a receiver can drop duplicates.
     id: &'a str,
     /// When the alert was made, RFC 3339.
     time: &'a str,
@@ -39,29 +39,39 @@ struct SlackMessage {
 
 /// Returns the body of a message.
 pub fn body(format: Format, id: &str, time: &str, alert: &Alert) -> Vec<u8> {
-    let written = match format {
+    let json = match format {
         Format::Json => serde_json::to_vec(&Message {
             id,
             time,
             alert,
             runbook: alert.runbook(),
         }),
-        Format::Slack => serde_json::to_vec(&SlackMessage { text: line(alert) }),
+        Format::Slack => serde_json::to_vec(&SlackMessage {
+            text: slack_text(alert),
+        }),
     };
-    written.expect("strings and enums are written without fail")
+    json.expect("strings and enums are written without fail")
 }
 
-fn line(alert: &Alert) -> String {
-    let head = match (alert.status, alert.severity) {
+fn slack_text(alert: &Alert) -> String {
+    let label = match (alert.status, alert.severity) {
         (AlertStatus::Resolved, _) => "Resolved",
         (_, Severity::Critical) => "Critical",
         (_, Severity::Warning) => "Warning",
         (_, Severity::Info) => "Info",
     };
-    // Slack reads <…> as links and mentions; these three are its escapes.
-    let message = alert.message.replace('&', "&amp;");
-    let message = message.replace('<', "&lt;").replace('>', "&gt;");
-    format!("*{head}*: {message} (`{}`) {}", alert.code, alert.runbook())
+
+    // Slack interprets <…> as links and mentions, and defines escapes for these three characters.
+    let message = alert
+        .message
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;");
+    format!(
+        "*{label}*: {message} (`{}`) {}",
+        alert.code,
+        alert.runbook()
+    )
 }
 
 /// Returns the value of [`SIGNATURE_HEADER`].
@@ -87,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_nodes_do_not_become_mentions() {
+    fn slack_markup_in_a_message_is_escaped() {
         let body = body(Format::Slack, "1", "now", &alert());
         let text = String::from_utf8(body).unwrap();
         let expected = r#"{"text":"*Critical*: 2 &lt; 3 &amp; &lt;!channel&gt; (`quorum_lost`) docs/runbooks.md#axolotlquorumlost"}"#;

@@ -1,4 +1,5 @@
-//! Sends alerts, one after the other. One that the receiver does not take is tried again later, and holds up no other.
+//! Sends alerts one at a time. An alert that the receiver does not accept is retried later, and
+//! does not delay the others.
 
 use std::{
     cmp::Reverse,
@@ -25,14 +26,16 @@ use super::{
 };
 use crate::metrics::{Delivery, Metrics};
 
-/// Time for one attempt.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// First and longest pause between two attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// Pauses after which giving up on an alert: about half an hour.
-const ATTEMPTS: usize = 35;
+/// The timeout of one delivery attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The back-off after the first failed attempt.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The longest back-off between two attempts.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The number of retries before an alert is dropped. They take about half an hour.
+const MAX_RETRIES: usize = 35;
 
-/// Why an alert was not taken.
+/// Why an alert was not delivered.
 #[derive(Debug, thiserror::Error)]
 pub enum DeliveryError {
     /// The receiver does not answer.
@@ -49,37 +52,38 @@ pub enum DeliveryError {
 }
 
 impl DeliveryError {
-    /// Returns whether the same alert may be taken later.
+    /// Returns whether a later attempt may succeed.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Http(_) | Self::Untrusted => true,
             Self::Status(status) => {
-                let later = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
-                !status.is_client_error() || later.contains(status)
+                let retryable = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
+                !status.is_client_error() || retryable.contains(status)
             }
         }
     }
 }
 
-/// An alert that the receiver has not taken yet.
+/// An alert that the receiver has not accepted yet.
 #[derive(Debug)]
-struct Waiting {
+struct PendingAlert {
     alert: Alert,
-    /// The same in each attempt.
+    /// The request body, which stays the same across attempts.
     body: Vec<u8>,
-    /// When it is tried next.
-    due: Instant,
+    /// When the next attempt is due.
+    next_attempt_at: Instant,
     /// Whether an attempt has failed.
-    is_repeated: bool,
-    pauses: ExponentialBackoff,
+    has_failed: bool,
+    backoff: ExponentialBackoff,
 }
 
-impl Waiting {
-    /// Returns what orders alerts that are due: new ones first, of these the most severe, so that none waits for more than
-    /// the attempt under way while others fail; then the one that was due first.
-    fn turn(&self) -> (bool, Reverse<Option<Severity>>, Instant) {
-        let severity = (!self.is_repeated).then_some(self.alert.severity);
-        (self.is_repeated, Reverse(severity), self.due)
+impl PendingAlert {
+    /// Returns the sort key of an alert that is due. New alerts come first, by descending severity,
+    /// so that the retries of failing alerts delay them by at most the attempt in progress.
+    /// Otherwise the alert that was due first wins.
+    fn send_order(&self) -> (bool, Reverse<Option<Severity>>, Instant) {
+        let severity = (!self.has_failed).then_some(self.alert.severity);
+        (self.has_failed, Reverse(severity), self.next_attempt_at)
     }
 }
 
@@ -88,7 +92,7 @@ impl Waiting {
 pub struct Sender {
     settings: AlertSettings,
     http: reqwest::Client,
-    failure: watch::Sender<Option<String>>,
+    last_failure: watch::Sender<Option<String>>,
     delivered: broadcast::Sender<Alert>,
 }
 
@@ -99,7 +103,7 @@ impl Sender {
     /// When the HTTP client cannot be made.
     pub fn new(settings: AlertSettings) -> Result<Self, reqwest::Error> {
         let mut http = trusting(settings.trust.clone())
-            .timeout(TIMEOUT)
+            .timeout(ATTEMPT_TIMEOUT)
             // A signed body is for the address in the settings only.
             .redirect(redirect::Policy::none())
             .no_proxy();
@@ -109,14 +113,14 @@ impl Sender {
         Ok(Self {
             settings,
             http: http.build()?,
-            failure: watch::Sender::new(None),
+            last_failure: watch::Sender::new(None),
             delivered: broadcast::Sender::new(QUEUE),
         })
     }
 
     /// Returns a watch on why the last attempt failed.
     pub fn failures(&self) -> watch::Receiver<Option<String>> {
-        self.failure.subscribe()
+        self.last_failure.subscribe()
     }
 
     /// Returns the alerts that the receiver accepts from now on.
@@ -131,20 +135,24 @@ impl Sender {
         message::body(self.settings.format, &id, &time, alert)
     }
 
-    /// Sends what is queued until the queue is closed and nothing waits.
+    /// Sends alerts until the queue is closed and no alert is pending.
     pub async fn run(&self, mut alerts: mpsc::Receiver<Alert>, metrics: &Metrics) {
-        let mut waiting: Vec<Waiting> = Vec::new();
-        let mut is_open = true;
+        let mut waiting: Vec<PendingAlert> = Vec::new();
+        let mut is_queue_open = true;
         loop {
-            let next = waiting.iter().map(|one| one.due).min();
-            let next = next.unwrap_or_else(Instant::now);
+            let next_attempt_at = waiting
+                .iter()
+                .map(|pending| pending.next_attempt_at)
+                .min()
+                .unwrap_or_else(Instant::now);
+
             tokio::select! {
                 biased;
-                alert = alerts.recv(), if is_open => match alert {
+                alert = alerts.recv(), if is_queue_open => match alert {
                     Some(alert) => self.add(&mut waiting, alert, metrics),
-                    None => is_open = false,
+                    None => is_queue_open = false,
                 },
-                () = sleep_until(next), if !waiting.is_empty() => {
+                () = sleep_until(next_attempt_at), if !waiting.is_empty() => {
                     self.attempt(&mut waiting, metrics).await;
                 }
                 else => return,
@@ -152,27 +160,30 @@ impl Sender {
         }
     }
 
-    /// Adds an alert in place of an older one about the same. One too many costs the least severe, and of those the
-    /// oldest.
-    fn add(&self, waiting: &mut Vec<Waiting>, alert: Alert, metrics: &Metrics) {
+    /// Adds an alert, replacing any pending alert that it makes obsolete. If too many are pending,
+    /// drops the oldest of the least severe alerts.
+    fn add(&self, waiting: &mut Vec<PendingAlert>, alert: Alert, metrics: &Metrics) {
         let body = self.body(&alert);
         waiting.retain(|older| !alert.replaces(&older.alert));
-        waiting.push(Waiting {
+        waiting.push(PendingAlert {
             alert,
             body,
-            due: Instant::now(),
-            is_repeated: false,
-            pauses: ExponentialBuilder::default()
-                .with_min_delay(PAUSE.0)
-                .with_max_delay(PAUSE.1)
-                .with_max_times(ATTEMPTS)
+            next_attempt_at: Instant::now(),
+            has_failed: false,
+            backoff: ExponentialBuilder::default()
+                .with_min_delay(MIN_RETRY_DELAY)
+                .with_max_delay(MAX_RETRY_DELAY)
+                .with_max_times(MAX_RETRIES)
                 .with_jitter()
                 .build(),
         });
+
         if waiting.len() > QUEUE {
-            let least = waiting.iter().enumerate();
-            let least = least.min_by_key(|(_, one)| one.alert.severity);
-            if let Some((index, _)) = least {
+            let least_severe = waiting
+                .iter()
+                .enumerate()
+                .min_by_key(|(_, pending)| pending.alert.severity);
+            if let Some((index, _)) = least_severe {
                 let dropped = waiting.remove(index).alert;
                 metrics.alert(Delivery::Dropped);
                 tracing::warn!(
@@ -183,33 +194,40 @@ impl Sender {
         }
     }
 
-    /// Sends the alert whose turn it is, once. It waits on unless the receiver takes it, refuses it for good, or was away
-    /// for too long.
-    async fn attempt(&self, waiting: &mut Vec<Waiting>, metrics: &Metrics) {
+    /// Makes one attempt to deliver the most urgent alert that is due. The alert stays pending
+    /// unless the receiver accepts it or refuses it permanently, or its retries run out.
+    async fn attempt(&self, waiting: &mut Vec<PendingAlert>, metrics: &Metrics) {
         let now = Instant::now();
-        let due = waiting.iter_mut().enumerate();
-        let due = due.filter(|(_, one)| one.due <= now);
-        let Some((index, one)) = due.min_by_key(|(_, one)| one.turn()) else {
+        let most_urgent = waiting
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, pending)| pending.next_attempt_at <= now)
+            .min_by_key(|(_, pending)| pending.send_order());
+        let Some((index, pending)) = most_urgent else {
             return;
         };
-        let posted = self.post(one.body.clone()).await;
-        self.failure
+
+        let posted = self.post(pending.body.clone()).await;
+        self.last_failure
             .send_replace(posted.as_ref().err().map(ToString::to_string));
+
         let Err(error) = posted else {
-            // Nobody need listen.
+            // Sending fails only if there is no subscriber, which is fine.
             let _ = self.delivered.send(waiting.remove(index).alert);
             metrics.alert(Delivery::Sent);
             return;
         };
-        let (code, text) = (&one.alert.code, &one.alert.message);
-        let pause = one.pauses.next().filter(|_| error.is_retryable());
+
+        let code = &pending.alert.code;
+        let text = &pending.alert.message;
+        let pause = pending.backoff.next().filter(|_| error.is_retryable());
         if let Some(pause) = pause {
             metrics.alert(Delivery::Failed);
-            if one.is_repeated {
+            if pending.has_failed {
                 tracing::warn!(code, %error, "an alert was not delivered; retrying in {pause:.1?}");
             }
-            one.is_repeated = true;
-            one.due = Instant::now() + pause;
+            pending.has_failed = true;
+            pending.next_attempt_at = Instant::now() + pause;
         } else {
             metrics.alert(Delivery::Dropped);
             tracing::error!(code, %error, "an alert is given up: {text}");
@@ -217,7 +235,7 @@ impl Sender {
         }
     }
 
-    /// Makes one attempt.
+    /// Posts a body to the receiver once.
     pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), DeliveryError> {
         let json = HeaderValue::from_static("application/json");
         let mut request = self.http.post(self.settings.url.clone());
@@ -225,12 +243,14 @@ impl Sender {
             request = request.header(SIGNATURE_HEADER, message::signature(secret, &body));
         }
         let request = request.header(CONTENT_TYPE, json).body(body);
-        // The address may hold a secret.
-        let answer = request.send().await;
-        let answer = answer.map_err(|error| match ServerFault::behind(&error) {
+
+        let sent = request.send().await;
+        let answer = sent.map_err(|error| match ServerFault::behind(&error) {
             Some(ServerFault::OtherCa) => DeliveryError::Untrusted,
+            // Keep the URL out of the error, because it may hold a secret.
             _ => DeliveryError::Http(error.without_url()),
         })?;
+
         match answer.status() {
             status if status.is_success() => Ok(()),
             status => Err(DeliveryError::Status(status)),

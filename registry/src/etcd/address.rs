@@ -10,14 +10,14 @@ const DEFAULT_PORT: u16 = 2379;
 /// The endpoints of an etcd cluster, and the prefix of a store's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdAddress {
-    tls: bool,
+    uses_tls: bool,
     /// `host:port`.
     endpoints: Vec<String>,
     /// Begins and ends with `/`.
     prefix: String,
 }
 
-/// Why a text is no address. It is not repeated, since it may hold a password.
+/// Why an address is invalid. The error does not quote the address, which may hold a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressFault {
     /// The scheme is missing, repeated or unknown.
@@ -25,7 +25,7 @@ pub enum AddressFault {
         "expected etcd://host:2379,host:2379/prefix, or etcds:// for TLS, with the scheme only once"
     )]
     Scheme,
-    /// It names a user.
+    /// The address contains credentials.
     #[error("users and passwords are not supported; use STORE_CERT_FILE and STORE_KEY_FILE")]
     Credentials,
     /// An endpoint is invalid.
@@ -39,13 +39,13 @@ pub enum AddressFault {
 }
 
 impl EtcdAddress {
-    /// Whether etcd is called over TLS.
+    /// Returns whether etcd is called over TLS.
     pub fn uses_tls(&self) -> bool {
-        self.tls
+        self.uses_tls
     }
 
     pub(super) fn scheme(&self) -> &'static str {
-        if self.tls { "https" } else { "http" }
+        if self.uses_tls { "https" } else { "http" }
     }
 
     pub(super) fn endpoints(&self) -> &[String] {
@@ -57,7 +57,8 @@ impl EtcdAddress {
     }
 }
 
-fn endpoint(text: &str) -> Option<String> {
+/// Normalises `host` or `host:port` to `host:port`.
+fn parse_endpoint(text: &str) -> Option<String> {
     // Unlike `http`, this scheme has no default port that the parser would drop.
     let url = Url::parse(&format!("etcd://{text}")).ok()?;
     let is_bare = url.query().is_none() && url.fragment().is_none();
@@ -69,7 +70,7 @@ impl FromStr for EtcdAddress {
     type Err = AddressFault;
 
     fn from_str(text: &str) -> Result<Self, AddressFault> {
-        let (tls, rest) = match text.trim().split_once("://") {
+        let (uses_tls, rest) = match text.trim().split_once("://") {
             Some((_, rest)) if rest.contains("://") => return Err(AddressFault::Scheme),
             Some(("etcd", rest)) => (false, rest),
             Some(("etcds", rest)) => (true, rest),
@@ -78,16 +79,19 @@ impl FromStr for EtcdAddress {
         if rest.contains('@') {
             return Err(AddressFault::Credentials);
         }
+
         let (endpoints, prefix) = rest.split_once('/').ok_or(AddressFault::Prefix)?;
-        let endpoints: Option<Vec<String>> = value::list(endpoints).map(endpoint).collect();
+        let endpoints: Option<Vec<String>> = value::list(endpoints).map(parse_endpoint).collect();
         let endpoints = endpoints.filter(|endpoints| !endpoints.is_empty());
+
         let prefix = prefix.trim_matches('/');
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if prefix.is_empty() || !prefix.chars().all(is_allowed) {
             return Err(AddressFault::Prefix);
         }
+
         Ok(Self {
-            tls,
+            uses_tls,
             endpoints: endpoints.ok_or(AddressFault::Endpoint)?,
             prefix: format!("/{prefix}/"),
         })
@@ -96,7 +100,7 @@ impl FromStr for EtcdAddress {
 
 impl fmt::Display for EtcdAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.tls { "etcds" } else { "etcd" };
+        let scheme = if self.uses_tls { "etcds" } else { "etcd" };
         let prefix = self.prefix.trim_end_matches('/');
         write!(f, "{scheme}://{}{prefix}", self.endpoints.join(","))
     }

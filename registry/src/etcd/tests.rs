@@ -37,17 +37,17 @@ fn client(endpoints: &[&str]) -> Etcd {
 }
 
 #[tokio::test]
-async fn a_refusing_member_is_passed_over() {
+async fn a_call_fails_over_when_a_member_refuses() {
     let healthy = member(StatusCode::OK, json!({"ID": "7", "TTL": "4"})).await;
     for code in [3, 8, 9, 14] {
         let etcd = client(&[&refusing(code).await, &healthy]);
         assert_eq!(etcd.grant(CALL_TIMEOUT).await, Ok(7), "code {code}");
-        assert_eq!(etcd.preferred.load(Ordering::Relaxed), 1);
+        assert_eq!(etcd.preferred_endpoint.load(Ordering::Relaxed), 1);
     }
 }
 
 #[tokio::test]
-async fn a_refusal_is_final_only_if_it_is_the_clusters() {
+async fn a_refusal_is_final_only_if_it_applies_to_the_whole_cluster() {
     let (busy, full, invalid) = (refusing(8).await, refusing(8).await, refusing(3).await);
     for (endpoints, is_retryable) in [
         ([&*busy, DOWN], true),

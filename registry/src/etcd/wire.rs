@@ -1,4 +1,5 @@
-//! The JSON form of etcd's messages: bytes are base64, 64-bit numbers are strings, and fields with default values are omitted.
+//! The JSON form of etcd's messages: bytes are base64, 64-bit numbers are strings, and fields with
+//! default values are omitted.
 
 use std::{fmt::Display, str::FromStr};
 
@@ -19,38 +20,44 @@ fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
 
 /// Returns a `TxnRequest`.
 pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
-    let key = |key: &str| STANDARD.encode(format!("{prefix}{key}"));
-    // `0` follows `/` in ASCII.
-    let all = |directory: &str| {
+    let encode_key = |key: &str| STANDARD.encode(format!("{prefix}{key}"));
+
+    // `0` follows `/` in ASCII, so the range from `dir/` to `dir0` covers exactly the keys in
+    // `dir/`.
+    let directory_range = |directory: &str| {
         let end = format!("{}0", directory.trim_end_matches('/'));
-        json!({ "key": key(directory), "range_end": key(&end) })
+        json!({ "key": encode_key(directory), "range_end": encode_key(&end) })
     };
-    let compare = |compare: &Compare| {
+
+    let encode_compare = |compare: &Compare| {
         let (name, target, field, number) = match compare {
             Compare::CreatedAt(name, at) => (name, "CREATE", "create_revision", at.to_string()),
             Compare::ModifiedAt(name, at) => (name, "MOD", "mod_revision", at.to_string()),
             Compare::LeasedBy(name, lease) => (name, "LEASE", "lease", lease.to_string()),
         };
-        json!({ "key": key(name), "target": target, "result": "EQUAL", field: number })
+        json!({ "key": encode_key(name), "target": target, "result": "EQUAL", field: number })
     };
-    let op = |op: &Op| match op {
+
+    let encode_op = |op: &Op| match op {
         Op::Put {
             key: name,
             value,
             lease,
         } => {
             let (value, lease) = (STANDARD.encode(value), lease.to_string());
-            json!({ "request_put": { "key": key(name), "value": value, "lease": lease } })
+            json!({ "request_put": { "key": encode_key(name), "value": value, "lease": lease } })
         }
-        Op::Delete { key: name } => json!({ "request_delete_range": { "key": key(name) } }),
-        Op::DeleteAll { directory } => json!({ "request_delete_range": all(directory) }),
-        Op::Get { key: name } => json!({ "request_range": { "key": key(name) } }),
-        Op::List { directory } => json!({ "request_range": all(directory) }),
+        Op::Delete { key: name } => json!({ "request_delete_range": { "key": encode_key(name) } }),
+        Op::DeleteAll { directory } => {
+            json!({ "request_delete_range": directory_range(directory) })
+        }
+        Op::Get { key: name } => json!({ "request_range": { "key": encode_key(name) } }),
+        Op::List { directory } => json!({ "request_range": directory_range(directory) }),
     };
     json!({
-        "compare": transaction.compare.iter().map(compare).collect::<Value>(),
-        "success": transaction.success.iter().map(op).collect::<Value>(),
-        "failure": transaction.failure.iter().map(op).collect::<Value>(),
+        "compare": transaction.compare.iter().map(encode_compare).collect::<Value>(),
+        "success": transaction.success.iter().map(encode_op).collect::<Value>(),
+        "failure": transaction.failure.iter().map(encode_op).collect::<Value>(),
     })
 }
 
@@ -99,27 +106,35 @@ struct Pair {
 
 impl TxnResponse {
     pub(super) fn into_result(self, prefix: &str, sent: &Transaction) -> TransactionResult {
-        let ops = match self.succeeded {
-            true => &sent.success,
-            false => &sent.failure,
+        let ops = if self.succeeded {
+            &sent.success
+        } else {
+            &sent.failure
         };
+
         let found = ops.iter().zip(self.responses).map(|(op, response)| {
             let (Op::Get { key: name } | Op::List { directory: name }) = op else {
                 return Vec::new();
             };
-            let pairs = response.response_range.kvs.into_iter();
-            let read = pairs.map(|pair| {
-                let key = pair.key.get(prefix.len() + name.len()..);
-                KeyValue {
-                    key: String::from_utf8_lossy(key.unwrap_or_default()).into_owned(),
-                    value: pair.value,
-                    created: pair.create_revision,
-                    modified: pair.mod_revision,
-                    lease: pair.lease,
-                }
-            });
-            read.collect()
+
+            response
+                .response_range
+                .kvs
+                .into_iter()
+                .map(|pair| {
+                    // Strip the store's prefix and the requested name from the key.
+                    let key = pair.key.get(prefix.len() + name.len()..);
+                    KeyValue {
+                        key: String::from_utf8_lossy(key.unwrap_or_default()).into_owned(),
+                        value: pair.value,
+                        created: pair.create_revision,
+                        modified: pair.mod_revision,
+                        lease: pair.lease,
+                    }
+                })
+                .collect()
         });
+
         TransactionResult {
             cluster: self.header.cluster_id,
             revision: self.header.revision,
@@ -167,7 +182,7 @@ pub(super) struct Member {
 #[derive(Debug, Deserialize)]
 pub(super) struct MemberStatus {
     pub(super) header: Responder,
-    /// 0 while it knows none.
+    /// The ID of the leader, or 0 while the member knows no leader.
     #[serde(default, deserialize_with = "number")]
     pub(super) leader: u64,
 }
@@ -178,6 +193,14 @@ pub(super) struct Responder {
     pub(super) member_id: u64,
 }
 
+// The gRPC status codes that the client distinguishes.
+const CANCELLED: u32 = 1;
+const UNKNOWN: u32 = 2;
+const DEADLINE_EXCEEDED: u32 = 4;
+const RESOURCE_EXHAUSTED: u32 = 8;
+const FAILED_PRECONDITION: u32 = 9;
+const UNAVAILABLE: u32 = 14;
+
 /// A gRPC status.
 #[derive(Debug, Deserialize)]
 pub(super) struct Failure {
@@ -187,14 +210,15 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Whether the code is `RESOURCE_EXHAUSTED` or `FAILED_PRECONDITION`, as from a member that lags or is a learner.
+    /// Returns whether the failure may be specific to one member, such as a learner or a member
+    /// that lags.
     pub(super) fn may_concern_one_member(&self) -> bool {
-        [8, 9].contains(&self.code)
+        [RESOURCE_EXHAUSTED, FAILED_PRECONDITION].contains(&self.code)
     }
 
-    /// Whether the code is `CANCELLED`, `UNKNOWN`, `DEADLINE_EXCEEDED` or `UNAVAILABLE`, as during an election.
+    /// Returns whether the failure is temporary, as during an election.
     pub(super) fn is_transient(&self) -> bool {
-        [1, 2, 4, 14].contains(&self.code)
+        [CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNAVAILABLE].contains(&self.code)
     }
 }
 

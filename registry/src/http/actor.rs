@@ -1,4 +1,4 @@
-//! Who makes an administrative call, and whether they may.
+//! Authenticates and authorises administrative calls.
 
 use axolotl_service::{
     control_socket::{LOCAL_ACTOR, SocketPeer},
@@ -36,7 +36,8 @@ pub(super) struct Actor {
 }
 
 impl Actor {
-    /// Checks the admin token. Only this process's own socket needs none, so it works while the token file is invalid.
+    /// Identifies the operator by the admin token. Only this process's own control socket needs no
+    /// token, so the socket keeps working while the token file is invalid.
     pub(super) fn of(request: &Request, api: &Api) -> Result<Self, RequestFault> {
         let local = |uid, scope| Self {
             name: LOCAL_ACTOR.to_owned(),
@@ -53,7 +54,8 @@ impl Actor {
             return Ok(local(forwarded.uid, holder.scope));
         }
 
-        // No token's name has a colon, so this one passes neither for a socket nor for another token.
+        // Prefix a token that is named like the socket's actor. Token names contain no colon, so
+        // the result cannot be mistaken for the socket or for another token.
         let name = match holder.name {
             name if name == LOCAL_ACTOR => format!("token:{name}"),
             name => name,

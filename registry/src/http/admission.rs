@@ -1,9 +1,10 @@
 //! Limits on requests: how many are processed at once, and the bytes of bodies and answers.
 //!
-//! A request takes a place when it has arrived whole and its signature was checked: requests that never end
-//! take none. Some places are reserved for known keys. Bodies and answers each have a budget in bytes. The
-//! first kilobytes of each do not count, so that heartbeats and their answers pass when the budget is used
-//! up; then the connection that has held bytes longest is ended.
+//! A request takes a permit only after it has arrived completely and its signature is checked, so a
+//! request that never ends takes none. Some permits are reserved for known keys. Request bodies and
+//! answers each have a budget in bytes. The first kilobytes of each are free, so that heartbeats
+//! and their answers still pass when a budget is exhausted. The connection that has held bytes
+//! longest is then closed.
 
 use std::{
     pin::Pin,
@@ -27,47 +28,47 @@ use super::{
     error::{ApiError, RequestFault},
 };
 
-/// Requests of known keys and operators that are processed beyond [`MAX_CONCURRENT_REQUESTS`]: half of the
-/// most nodes, each of which waits some milliseconds for the store.
+/// The permits for known keys and operators, in addition to [`MAX_CONCURRENT_REQUESTS`]: half the
+/// maximum number of nodes, each of which waits a few milliseconds for the store.
 const RESERVED_REQUESTS: usize = 64;
-/// Unit of the budget for answers, bytes.
+/// The bytes that one permit of the budget for answers stands for.
 const UNIT_BYTES: usize = 1 << 10;
-/// Bytes of a body that do not count: enough for heartbeats and registrations. With the most connections this
-/// is 16 MiB.
+/// The bytes of each body that do not count against the budget: enough for heartbeats and
+/// registrations. With the maximum number of connections, they add up to 16 MiB.
 const FREE_BODY_BYTES: usize = 16 << 10;
-/// Most bytes of bodies held at once beyond that: five of the largest answers to directives, which are held
-/// in a buffer of up to twice their size.
+/// The budget for request bodies. It fits five of the largest answers to directives, each in a
+/// buffer of up to twice its size.
 const MAX_BODIES_BYTES: usize = 64 << 20;
-/// Bytes of an answer that do not count: enough for everything that nodes request every few seconds. With the
-/// most connections this is 32 MiB.
+/// The bytes of each answer that do not count against the budget: enough for everything that nodes
+/// request every few seconds. With the maximum number of connections, they add up to 32 MiB.
 const FREE_ANSWER_BYTES: usize = 32 << 10;
-/// Most bytes of answers held at once beyond that, until clients have read them.
+/// The budget for answers that clients have not read yet.
 const MAX_ANSWERS_BYTES: usize = 64 << 20;
-/// A body waits this long for the bytes of a connection that was ended in its favour.
-const BYTES_TIMEOUT: Duration = Duration::from_secs(1);
-/// A connection whose client has read nothing of its answer for this long is ended when another one needs the
-/// bytes.
-const STALLED_MIN: Duration = Duration::from_secs(2);
+/// How long a body waits for an evicted connection to release its share of the budget.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection whose client has read nothing of its answer for this long is closed when another
+/// connection needs the budget.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State that all requests share.
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
-    requests: Arc<Semaphore>,
-    reserved: Arc<Semaphore>,
+    general_permits: Arc<Semaphore>,
+    reserved_permits: Arc<Semaphore>,
     pub(super) bodies: BodyBudget,
-    answers: Arc<Semaphore>,
+    answer_budget: Arc<Semaphore>,
 }
 
-/// Kind of a caller, for the choice of a place.
+/// Decides whether a caller may use the reserved permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     /// A node that has or may get a seat, with a valid signature; or an operator.
     Known,
     /// Any other caller.
-    Stranger,
+    Unknown,
 }
 
-/// The place of a request that is being processed.
+/// Counts a request against the concurrency limit while it is processed.
 #[derive(Debug)]
 pub(super) struct RequestPermit {
     _permit: OwnedSemaphorePermit,
@@ -76,33 +77,33 @@ pub(super) struct RequestPermit {
 
 /// Returns a new budget for the bodies of requests.
 pub(super) fn body_budget() -> BodyBudget {
-    BodyBudget::new(MAX_BODIES_BYTES, FREE_BODY_BYTES).evicting(BYTES_TIMEOUT)
+    BodyBudget::new(MAX_BODIES_BYTES, FREE_BODY_BYTES).evicting(EVICTION_TIMEOUT)
 }
 
 impl Admission {
     pub(super) fn new() -> Self {
         Self {
-            requests: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
-            reserved: Arc::new(Semaphore::new(RESERVED_REQUESTS)),
+            general_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
+            reserved_permits: Arc::new(Semaphore::new(RESERVED_REQUESTS)),
             bodies: body_budget(),
-            answers: Arc::new(Semaphore::new(MAX_ANSWERS_BYTES / UNIT_BYTES)),
+            answer_budget: Arc::new(Semaphore::new(MAX_ANSWERS_BYTES / UNIT_BYTES)),
         }
     }
 
-    /// Takes a place for a whole request.
+    /// Takes a permit for a request that has arrived completely.
     ///
     /// # Errors
-    /// When all places are taken.
-    pub(super) fn place(
+    /// When no permit is available.
+    pub(super) fn admit(
         &self,
         caller: Caller,
         connection: Option<&Connection>,
     ) -> Result<RequestPermit, RequestFault> {
         let reserved = || match caller {
-            Caller::Known => Arc::clone(&self.reserved).try_acquire_owned().ok(),
-            Caller::Stranger => None,
+            Caller::Known => Arc::clone(&self.reserved_permits).try_acquire_owned().ok(),
+            Caller::Unknown => None,
         };
-        let general = || Arc::clone(&self.requests).try_acquire_owned().ok();
+        let general = || Arc::clone(&self.general_permits).try_acquire_owned().ok();
         let permit = reserved().or_else(general).ok_or(RequestFault::Busy)?;
         Ok(RequestPermit {
             _permit: permit,
@@ -110,9 +111,10 @@ impl Admission {
         })
     }
 
-    /// Counts an answer of known size until its last byte is written or its connection ends. An answer for
-    /// which no bytes are left becomes "busy"; one that is larger than the budget takes all of it, as a back-up
-    /// may. Streams do not count: they hold little.
+    /// Charges an answer of known size to the budget until its last byte is written or its
+    /// connection closes. If the budget is exhausted, returns a "busy" error instead. An answer
+    /// that is larger than the whole budget, as a backup may be, takes all of it. Streams are not
+    /// charged, because they buffer little.
     pub(super) fn count_answer(
         &self,
         response: Response,
@@ -123,16 +125,17 @@ impl Admission {
         if size <= FREE_ANSWER_BYTES {
             return response;
         }
-        match Arc::clone(&self.answers).try_acquire_many_owned(units(size)) {
+
+        match Arc::clone(&self.answer_budget).try_acquire_many_owned(budget_units(size)) {
             Ok(permit) => response.map(|body| {
-                Body::new(Counted {
+                Body::new(CountedBody {
                     body,
                     permit: Arc::new(permit),
                 })
             }),
             Err(_) => {
                 if let Some(connection) = connection {
-                    connection.close_stalled(STALLED_MIN);
+                    connection.close_stalled(STALL_TIMEOUT);
                 }
                 ApiError::from(RequestFault::Busy).into_response()
             }
@@ -140,7 +143,7 @@ impl Admission {
     }
 }
 
-fn units(bytes: usize) -> u32 {
+fn budget_units(bytes: usize) -> u32 {
     let units = bytes.min(MAX_ANSWERS_BYTES).div_ceil(UNIT_BYTES);
     u32::try_from(units).unwrap_or(u32::MAX)
 }
@@ -148,15 +151,16 @@ fn units(bytes: usize) -> u32 {
 impl FromRequestParts<Api> for RequestPermit {
     type Rejection = ApiError;
 
-    /// For calls without a body and without a signature.
+    /// Admits a call that has neither a body nor a signature.
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let connection = parts.extensions.get::<Connection>();
-        Ok(api.admission.place(Caller::Stranger, connection)?)
+        Ok(api.admission.admit(Caller::Unknown, connection)?)
     }
 }
 
-/// A body whose bytes hold a permit, wherever the connection keeps them.
-struct Counted {
+/// A body whose chunks each share the permit, so that the budget stays charged for as long as the
+/// connection buffers any of them.
+struct CountedBody {
     body: Body,
     permit: Arc<OwnedSemaphorePermit>,
 }
@@ -172,7 +176,7 @@ impl AsRef<[u8]> for CountedBytes {
     }
 }
 
-impl HttpBody for Counted {
+impl HttpBody for CountedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

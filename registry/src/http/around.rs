@@ -1,5 +1,5 @@
-//! The layer around every call: its timeout, its outcome in metrics, log and audit trail, and the
-//! end of its stream.
+//! The middleware around every call. It applies the timeout, records the outcome in the metrics,
+//! log and audit trail, and ends a stream whose credentials are revoked.
 
 use axolotl_registry_core::types::admin_call::CallOutcome;
 use axolotl_service::{
@@ -41,19 +41,21 @@ pub(super) async fn around(State(api): State<Api>, mut request: Request, next: N
     let admin = api.registry.admin_token().holder_shown(request.headers());
     let is_operator = is_on_socket || admin.is_some();
     let admin = admin.filter(|_| !is_on_socket);
-    let answering = answer(api, request, next, admin).instrument(span);
+    let answering = handle_request(api, request, next, admin).instrument(span);
     if !is_operator {
         return answering.await;
     }
 
-    // A task of its own, or an operator could keep the outcome out of the trail by disconnecting.
+    // Run an operator's call in its own task. Otherwise the operator could keep the outcome out of
+    // the audit trail by disconnecting.
     match tokio::spawn(answering).await {
         Ok(response) => response,
         Err(_) => ApiError::from(RequestFault::Failed).into_response(),
     }
 }
 
-/// Marks a request that a standby has received on its control socket, and vouches for.
+/// Marks a request that a standby replica received on its control socket and forwarded. The standby
+/// vouches for the request with the replicas' shared secret.
 fn note_forwarded_socket(request: &mut Request, api: &Api) {
     let text = |name| request.headers().get(name)?.to_str().ok();
     let secret = text(ON_SOCKET).and_then(|value| value.strip_prefix("Bearer "));
@@ -64,7 +66,7 @@ fn note_forwarded_socket(request: &mut Request, api: &Api) {
     }
 }
 
-async fn answer(
+async fn handle_request(
     api: Api,
     mut request: Request,
     next: Next,
@@ -76,11 +78,11 @@ async fn answer(
         None => read_token_grant(&request, &api),
     };
 
-    let (signer, reading_key, audit) = (
-        Signer::default(),
-        ReadingKey::default(),
-        AuditSlot::default(),
-    );
+    // Extractors fill these slots while the request is handled, and this layer reads them
+    // afterwards.
+    let signer = Signer::default();
+    let reading_key = ReadingKey::default();
+    let audit = AuditSlot::default();
     request.extensions_mut().insert(signer.clone());
     request.extensions_mut().insert(reading_key.clone());
     request.extensions_mut().insert(audit.clone());
@@ -98,10 +100,11 @@ async fn answer(
         token_name: admin.as_ref().map(|admin| admin.name.as_str()),
         ..Requester::at(connection.as_ref().map(Connection::address))
     };
-    count(&api, &outcome, requester);
+    record_outcome(&api, &outcome, requester);
     audit.finish(&api.registry, outcome).await;
 
-    // Only successful requests count as heard: a replayed one is refused.
+    // Trust the connection only after a successful request. A replayed request has a valid
+    // signature too, but is refused.
     if let (Some(connection), Some(signer)) = (&connection, signer.get())
         && response.status().is_success()
         && api.registry.knows(signer)
@@ -118,8 +121,9 @@ fn read_token_grant(request: &Request, api: &Api) -> Option<Grant> {
     grant.filter(|_| socket_peer(request.extensions()).is_none())
 }
 
-fn count(api: &Api, outcome: &CallOutcome, requester: Requester<'_>) {
-    let (metrics, status) = (api.registry.metrics(), outcome.status);
+fn record_outcome(api: &Api, outcome: &CallOutcome, requester: Requester<'_>) {
+    let metrics = api.registry.metrics();
+    let status = outcome.status;
     metrics.answered(status);
 
     let is_refusal = status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN;
@@ -134,7 +138,7 @@ fn count(api: &Api, outcome: &CallOutcome, requester: Requester<'_>) {
     }
 }
 
-/// Ends a stream when the token or the node key that opened it no longer could.
+/// Ends a stream once the token or node key that opened it loses access.
 fn until_revoked(body: Body, api: &Api, grant: Option<Grant>, key: &ReadingKey) -> Body {
     if body.size_hint().exact().is_some() {
         return body;

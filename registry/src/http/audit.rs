@@ -32,27 +32,27 @@ use crate::service::{AuditedCall, Registry, Repetition};
 const MAX_TEXT_CHARS: usize = 256;
 /// Most items of one list in a body. No accepted call has more.
 const MAX_ITEMS: usize = 128;
-/// Bytes of a body above which its lists are cut to [`FEW_ITEMS`].
+/// Bytes of a body above which its lists are cut to [`MAX_ITEMS_IN_LARGE_BODY`].
 const MAX_BODY_BYTES: usize = 32 << 10;
-const FEW_ITEMS: usize = 4;
+const MAX_ITEMS_IN_LARGE_BODY: usize = 4;
 
 type BodyReader = fn(&Call) -> Option<Value>;
 
-/// The bodies that hold no secret, each with the type that its handler reads. Readers see the trail,
-/// so other bodies are left out.
+/// The routes whose bodies hold no secret, each with the type that its handler parses. Other bodies
+/// are left out, because read access is enough to see the audit trail.
 const PUBLIC_BODIES: &[(&str, BodyReader)] = &[
-    ("POST /backup/disown", values::<DisownTimelineRequest>),
-    ("POST /consensus-failure", values::<ConsensusFailure>),
-    ("POST /forks", values::<ForkActivation>),
-    ("POST /history/loss", values::<HistoryLoss>),
-    ("POST /maintenance/begin", values::<BeginMaintenance>),
-    ("POST /maintenance/end", values::<EndMaintenance>),
-    ("POST /owners", values::<OwnerChange>),
-    ("POST /params", values::<ParamsRequest>),
-    ("POST /recover", values::<RecoverRequest>),
-    ("POST /scale", values::<ScaleRequest>),
-    ("POST /tokens", values::<TokenRequest>),
-    ("POST /upgrade", values::<UpgradeRequest>),
+    ("POST /backup/disown", parsed_body::<DisownTimelineRequest>),
+    ("POST /consensus-failure", parsed_body::<ConsensusFailure>),
+    ("POST /forks", parsed_body::<ForkActivation>),
+    ("POST /history/loss", parsed_body::<HistoryLoss>),
+    ("POST /maintenance/begin", parsed_body::<BeginMaintenance>),
+    ("POST /maintenance/end", parsed_body::<EndMaintenance>),
+    ("POST /owners", parsed_body::<OwnerChange>),
+    ("POST /params", parsed_body::<ParamsRequest>),
+    ("POST /recover", parsed_body::<RecoverRequest>),
+    ("POST /scale", parsed_body::<ScaleRequest>),
+    ("POST /tokens", parsed_body::<TokenRequest>),
+    ("POST /upgrade", parsed_body::<UpgradeRequest>),
 ];
 
 /// The parameters of queries that change what a call does, or what it reveals.
@@ -75,7 +75,7 @@ const POLLED_ROUTES: &[&str] = &[
     "GET /nodes/{id}/blocks",
 ];
 
-/// Hands the entry of a request from its extractor to the layer that sees the answer.
+/// Passes a request's audit entry from its extractor to the middleware that sees the response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AuditSlot(Arc<Mutex<Option<AuditedCall>>>);
 
@@ -143,14 +143,15 @@ fn describe(actor: &Actor, call: &Call) -> AdminCall {
     }
 }
 
-/// Returns the client that the peer has added to `X-Forwarded-For`. Earlier entries are that client's own claims.
+/// Returns the client address that the direct peer appended to `X-Forwarded-For`. Earlier entries
+/// are that client's own claims.
 fn forwarded_for(request: &Parts) -> Option<IpAddr> {
     let last_header = request.headers.get_all(FORWARDED_FOR).iter().next_back()?;
     let last_entry = last_header.to_str().ok()?.rsplit(',').next()?;
     last_entry.trim().parse().ok()
 }
 
-/// Returns a path without a whole token that was given in place of its ID.
+/// Returns the path to record. Redacts a whole token that was given in place of its ID.
 fn public_path(path: &str) -> String {
     match path.strip_prefix("/tokens/") {
         Some(id) if id != "rotate" && id.parse::<TokenId>().is_err() => "/tokens/{id}".to_owned(),
@@ -167,8 +168,11 @@ fn switches(request: &Parts) -> Option<String> {
             .any(|(name, value)| name == switch && value == "true")
     };
 
-    let switches = QUERY_SWITCHES.into_iter().filter(is_on);
-    let switches: Vec<String> = switches.map(|switch| format!("{switch}=true")).collect();
+    let switches: Vec<String> = QUERY_SWITCHES
+        .into_iter()
+        .filter(is_on)
+        .map(|switch| format!("{switch}=true"))
+        .collect();
     (!switches.is_empty()).then(|| switches.join("&"))
 }
 
@@ -180,17 +184,19 @@ fn public_body(call: &Call) -> Option<String> {
 
     shorten(&mut body, MAX_ITEMS);
     if body.to_string().len() > MAX_BODY_BYTES {
-        shorten(&mut body, FEW_ITEMS);
+        shorten(&mut body, MAX_ITEMS_IN_LARGE_BODY);
     }
     Some(body.to_string())
 }
 
-/// Returns what a handler gets of a body. Spaces, unknown fields and escapes are gone, so they hide nothing.
-fn values<T: DeserializeOwned + Serialize>(call: &Call) -> Option<Value> {
+/// Returns a body as its handler parses it. Parsing removes spaces, unknown fields and escapes, so
+/// a caller cannot use them to hide values.
+fn parsed_body<T: DeserializeOwned + Serialize>(call: &Call) -> Option<Value> {
     serde_json::to_value(call.json::<T>().ok()?).ok()
 }
 
-/// Drops absent fields, and ends each long text or list with `…`. One long value thus displaces no other.
+/// Drops null fields, and truncates each long string or list with `…`, so that one long value
+/// cannot crowd out the others.
 fn shorten(value: &mut Value, max_items: usize) {
     match value {
         Value::String(text) => {

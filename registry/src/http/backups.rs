@@ -1,4 +1,5 @@
-//! The calls of `axolotl backup` (decision 44): the registry's own encrypted backup, a node's snapshot and blocks, and the outcome.
+//! The calls of `axolotl backup` (decision 44): the registry's own encrypted backup, a node's
+//! snapshot and blocks, and reports of the outcome.
 //!
 //! The registry only relays the chain. It neither stores nor verifies it.
 
@@ -49,18 +50,21 @@ use crate::{backup, service::ServiceError};
 /// Time within which a node must accept or refuse a ticket.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(NODE_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
-/// Time to connect to an address of a node that has another one. Looking up a container's name outside its network may hang.
+/// The connect timeout for a node's address when there is another address to try. Resolving a
+/// container's name outside its network may hang.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const _: () = assert!(CONNECT_TIMEOUT.as_secs() < NODE_TIMEOUT.as_secs());
 /// Most bytes that are read of a node's refusal.
 const MAX_REFUSAL_BYTES: usize = 4 << 10;
 /// Content type of the files of a backup.
-const BINARY: [(header::HeaderName, &str); 1] =
+const BINARY_CONTENT_TYPE: [(header::HeaderName, &str); 1] =
     [(header::CONTENT_TYPE, "application/octet-stream")];
-/// Header that says whether the registry's backup holds the authority key. A caller without the password cannot look.
+/// The header that says whether the registry's backup holds the authority key. A caller without the
+/// password cannot check the file itself.
 const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
-/// The files that a backup needs. Each backup reads them again, so they can be replaced without a restart.
+/// The files that a backup needs. Each backup reads them again, so they can be replaced without a
+/// restart.
 #[derive(Clone, Debug, Default)]
 pub struct BackupConfig {
     /// File with the password.
@@ -80,7 +84,7 @@ enum Export {
     Chain,
     /// Blocks from this height on.
     Blocks(u64),
-    /// The same, with receipts and revert reasons.
+    /// Blocks from this height on, with receipts and revert reasons.
     History(u64),
 }
 
@@ -93,7 +97,7 @@ impl Export {
         }
     }
 
-    /// Returns what a release without the route lacks.
+    /// Returns the name of the feature that a node lacks if it does not know the route.
     fn feature(self) -> &'static str {
         match self {
             Self::State | Self::Chain => "online backups",
@@ -102,40 +106,46 @@ impl Export {
     }
 }
 
-/// What the calls share.
+/// The state that the backup handlers share.
 #[derive(Debug)]
 pub(super) struct BackupAccess {
     config: BackupConfig,
     /// One backup is encrypted at a time, since each takes 32 MiB.
-    encrypting: Arc<Semaphore>,
-    /// Gives each start revisions of its own, and keeps callers from testing guesses of secret settings against one.
-    salt: [u8; 32],
+    encryption_permit: Arc<Semaphore>,
+    /// Salts the revision hash that tells the archiver when to back up the registry again. The
+    /// revision thus changes with each start, and callers cannot use it to test guesses of secret
+    /// settings.
+    revision_salt: [u8; 32],
 }
 
 impl BackupAccess {
     pub(super) fn new(config: BackupConfig) -> Self {
-        let encrypting = Arc::new(Semaphore::new(1));
+        let encryption_permit = Arc::new(Semaphore::new(1));
         Self {
             config,
-            encrypting,
-            salt: random_bytes(),
+            encryption_permit,
+            revision_salt: random_bytes(),
         }
     }
 
     /// Reads the settings and their files.
     async fn settings(self: Arc<Self>) -> Result<SavedSettings, RequestFault> {
-        let read = spawn_blocking(move || self.config.settings.read()).await;
-        let read = read.map_err(|_| RequestFault::Ending)?;
-        read.map_err(|fault| unusable("settings", &fault))
+        spawn_blocking(move || self.config.settings.read())
+            .await
+            .map_err(|_| RequestFault::Ending)?
+            .map_err(|fault| unusable("settings", &fault))
     }
 
     fn password(&self) -> Result<Password, RequestFault> {
-        let file = self.config.password_file.as_deref();
-        let read = password::read(file.ok_or(RequestFault::NoBackupPassword)?);
-        read.map_err(|fault| unusable("BACKUP_PASSWORD_FILE", &fault))
+        let file = self
+            .config
+            .password_file
+            .as_deref()
+            .ok_or(RequestFault::NoBackupPassword)?;
+        password::read(file).map_err(|fault| unusable("BACKUP_PASSWORD_FILE", &fault))
     }
 
-    /// Returns the CAs that a node at this address must have its certificate from.
+    /// Returns the CAs that are trusted for the certificate of the node at `url`.
     fn trust(&self, url: &str) -> Result<Trust, RequestFault> {
         let file = self.config.ca_file.as_deref();
         let Some(file) = file.filter(|_| url.starts_with("https://")) else {
@@ -174,19 +184,23 @@ pub(super) async fn registry(
         Some(given) if !given.is_empty() => Ok(given),
         _ => api.backups.password(),
     }?;
-    let place = Arc::clone(&api.backups.encrypting).acquire_owned().await;
+
+    let permit = Arc::clone(&api.backups.encryption_permit)
+        .acquire_owned()
+        .await;
     let (key, appointment, store) = api.registry.backup_contents().await?;
     let settings = Arc::clone(&api.backups).settings().await?;
-    let has_key = [(HAS_KEY_HEADER, key.is_some().to_string())];
+
+    let has_key_header = [(HAS_KEY_HEADER, key.is_some().to_string())];
     let encrypted = spawn_blocking(move || {
-        let _place = place;
+        let _permit = permit;
         backup::encrypted(&password, key.as_ref(), appointment, store, Some(settings))
     });
 
     // The response starts before its body is ready. On a starved machine the encryption outlasts
     // the timeout of a request, and every attempt would be thrown away.
     let body = Body::from_stream(futures::stream::once(encrypted));
-    Ok((BINARY, has_key, body).into_response())
+    Ok((BINARY_CONTENT_TYPE, has_key_header, body).into_response())
 }
 
 /// Nodes that can provide the chain for a backup
@@ -245,10 +259,12 @@ pub(super) async fn snapshot(
     let query = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    let export = match query.state_only {
-        true => Export::State,
-        false => Export::Chain,
+    let export = if query.state_only {
+        Export::State
+    } else {
+        Export::Chain
     };
+
     relay(api, call, id, export, query.cpu_percent).await
 }
 
@@ -290,10 +306,12 @@ pub(super) async fn blocks(
     let Query(query) = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    let export = match query.receipts {
-        true => Export::History(query.from),
-        false => Export::Blocks(query.from),
+    let export = if query.receipts {
+        Export::History(query.from)
+    } else {
+        Export::Blocks(query.from)
     };
+
     relay(api, call, id, export, query.cpu_percent).await
 }
 
@@ -310,31 +328,36 @@ async fn relay(
         let detail = "cpu_percent: expected 1 to 100".to_owned();
         return Err(RequestFault::BadQuery { detail }.into());
     }
-    let issued = api
+
+    let includes_old_blocks = export != Export::State;
+    let (urls, ticket) = api
         .registry
-        .snapshot_ticket(id, export != Export::State, cpu_percent);
-    let (urls, ticket) = issued.await?;
+        .snapshot_ticket(id, includes_old_blocks, cpu_percent)
+        .await?;
     let failed = |detail| RequestFault::NoSnapshot { detail };
     let ticket = ticket.map_err(|fault| failed(fault.to_string()))?;
+
     let asked = timeout(NODE_TIMEOUT, ask(&api.backups, &urls, export, &ticket)).await;
-    let silent = |_| {
+    let timed_out = |_| {
         failed(format!(
             "{} does not answer the registry",
             urls.join(" or ")
         ))
     };
-    let response = asked.map_err(silent)??;
+    let response = asked.map_err(timed_out)??;
 
     let busy = call.streaming();
     let chunks = response.bytes_stream().map(move |chunk| {
+        // Keep the connection marked as busy until the stream is dropped.
         let _busy = &busy;
         chunk
     });
     let chunks = chunks.take_until(api.registry.ending().clone().cancelled_owned());
-    Ok((BINARY, Body::from_stream(chunks)).into_response())
+    Ok((BINARY_CONTENT_TYPE, Body::from_stream(chunks)).into_response())
 }
 
-/// Shows a node its ticket at the first of its addresses that answers; returns the response with the export.
+/// Presents the ticket at the first of a node's addresses that answers, and returns the response
+/// with the export.
 async fn ask(
     access: &BackupAccess,
     urls: &[String],
@@ -343,16 +366,20 @@ async fn ask(
 ) -> Result<reqwest::Response, RequestFault> {
     let mut causes = Vec::new();
     for (index, url) in urls.iter().enumerate() {
-        let connect_timeout = match index + 1 < urls.len() {
-            true => CONNECT_TIMEOUT,
-            false => NODE_TIMEOUT,
+        let has_next_url = index + 1 < urls.len();
+        let connect_timeout = if has_next_url {
+            CONNECT_TIMEOUT
+        } else {
+            NODE_TIMEOUT
         };
+
         let trust = access.trust(url)?;
         match send_ticket(url, export, trust, connect_timeout, ticket).await {
-            Ok(response) => return accepted(url, export, response).await,
-            Err(error) => causes.push(describe(url, error)),
+            Ok(response) => return check_accepted(url, export, response).await,
+            Err(error) => causes.push(describe_failure(url, error)),
         }
     }
+
     let detail = causes.join("; ");
     Err(RequestFault::NoSnapshot { detail })
 }
@@ -366,14 +393,18 @@ async fn send_ticket(
 ) -> reqwest::Result<reqwest::Response> {
     let builder = trusting(trust).no_proxy().redirect(Policy::none());
     let client = builder.connect_timeout(connect_timeout).build()?;
+
     let ticket = serde_json::to_string(ticket).expect("plain data of ours is always JSON");
     let path = format!("{}{}", url.trim_end_matches('/'), export.path());
-    let request = client.get(path).header(SNAPSHOT_TICKET_HEADER, ticket);
-    request.send().await
+    client
+        .get(path)
+        .header(SNAPSHOT_TICKET_HEADER, ticket)
+        .send()
+        .await
 }
 
 /// Returns why a call to a node failed, for people.
-fn describe(url: &str, error: reqwest::Error) -> String {
+fn describe_failure(url: &str, error: reqwest::Error) -> String {
     match ServerFault::behind(&error) {
         Some(ServerFault::OtherCa) => {
             format!("the registry does not trust the certificate of {url}; set CA_FILE for it")
@@ -387,13 +418,13 @@ fn describe(url: &str, error: reqwest::Error) -> String {
 }
 
 /// Returns a node's response unless it is a refusal.
-async fn accepted(
+async fn check_accepted(
     url: &str,
     export: Export,
     response: reqwest::Response,
 ) -> Result<reqwest::Response, RequestFault> {
     let failed = |error: reqwest::Error| RequestFault::NoSnapshot {
-        detail: describe(url, error),
+        detail: describe_failure(url, error),
     };
     let detail = match response.status() {
         StatusCode::OK => return Ok(response),
@@ -427,12 +458,19 @@ pub(super) async fn progress(
 ) -> Result<Json<ArchiverReportResponse>, ApiError> {
     let report: ArchiverReport = call.json()?;
     let receipt = api.registry.archive_progressed(report).await?;
-    // Unreadable settings change the revision too, and the backup that follows names the fault.
+
+    // Unreadable settings change the revision too, and the resulting backup reports the error.
     let settings = Arc::clone(&api.backups).settings().await.ok();
-    // Key and appointment change only with a start, as the salt does.
-    let json = serde_json::to_vec(&(api.backups.salt, receipt.registry_backup_revision, settings));
+    // The authority key and its appointment need not be hashed: they change only with a restart,
+    // which also changes the salt.
+    let json = serde_json::to_vec(&(
+        api.backups.revision_salt,
+        receipt.registry_backup_revision,
+        settings,
+    ));
     let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
     let revision = Hash::sha256(&json);
+
     Ok(Json(ArchiverReportResponse {
         registry_backup_revision: revision,
         ..receipt

@@ -33,14 +33,14 @@ use super::{
 };
 use crate::service::wall_ms;
 
-/// Bytes that are read and discarded of a body that is too large: little more than the largest body of any
-/// call. This takes time of the connection, which is bounded, and no memory.
-const DISCARDED_MAX_BYTES: usize = MAX_ANSWER_BYTES + (1 << 20);
+/// The most bytes of an oversized body that are read and discarded: a little more than the largest
+/// body of any call. Discarding costs no memory, and the connection's time is bounded.
+const MAX_DISCARDED_BYTES: usize = MAX_ANSWER_BYTES + (1 << 20);
 
-/// Longest body that is parsed into a tree first, bytes.
+/// The size of the largest body that is first parsed into a tree of JSON values.
 const MAX_TREE_BYTES: usize = 64 << 10;
 
-/// Largest body of a call, where it is not [`MAX_BODY_BYTES`].
+/// Overrides [`MAX_BODY_BYTES`] for a route.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BodyLimit(usize);
 
@@ -49,12 +49,12 @@ pub(super) fn answer_limit() -> Extension<BodyLimit> {
     Extension(BodyLimit(MAX_ANSWER_BYTES))
 }
 
-/// Allows [`MAX_HISTORY_ANSWER_BYTES`] for the answers of readers.
+/// Allows [`MAX_HISTORY_ANSWER_BYTES`] for the answers of history readers, which serve old blocks.
 pub(super) fn history_limit() -> Extension<BodyLimit> {
     Extension(BodyLimit(MAX_HISTORY_ANSWER_BYTES))
 }
 
-/// A request that has arrived whole, and its place.
+/// A request that has arrived completely, with its concurrency permit.
 #[derive(Debug)]
 pub(super) struct Call {
     parts: Parts,
@@ -63,7 +63,7 @@ pub(super) struct Call {
     signed: Option<Result<VerifiedCaller, ApiError>>,
     /// The token that the signer has proven to have.
     token: Option<TokenId>,
-    _place: RequestPermit,
+    _permit: RequestPermit,
 }
 
 /// The key that signed a request, for layers that see only the answer.
@@ -90,12 +90,14 @@ pub(super) async fn read_body(
         Ok(body) => return Ok(body),
         Err(error) => error,
     };
+
     Err(match error {
         BodyError::TooLarge { max_bytes } => {
-            // A client whose connection ends while it writes does not read the answer.
+            // Drain the body first. A client whose connection closes while it is still writing
+            // would not read the error.
             let mut chunks = body.into_data_stream();
             let mut discarded = 0;
-            while discarded < DISCARDED_MAX_BYTES
+            while discarded < MAX_DISCARDED_BYTES
                 && let Some(Ok(chunk)) = chunks.next().await
             {
                 discarded += chunk.len();
@@ -108,39 +110,48 @@ pub(super) async fn read_body(
     })
 }
 
-/// Reads a whole request, identifies its signer, and takes a place for it.
-async fn arrived(request: Request, api: &Api, caller: Option<Caller>) -> Result<Call, ApiError> {
+/// Reads a whole request, identifies its signer, and takes a concurrency permit for it.
+async fn receive_call(
+    request: Request,
+    api: &Api,
+    caller: Option<Caller>,
+) -> Result<Call, ApiError> {
     let (parts, body) = request.into_parts();
     let connection = parts.extensions.get::<Connection>();
-    let most = parts.extensions.get::<BodyLimit>();
-    let most = most.map_or(MAX_BODY_BYTES, |limit| limit.0);
-    let body = read_body(body, most, &api.admission.bodies, connection).await?;
+    let max_bytes = parts
+        .extensions
+        .get::<BodyLimit>()
+        .map_or(MAX_BODY_BYTES, |limit| limit.0);
+    let body = read_body(body, max_bytes, &api.admission.bodies, connection).await?;
+
     let signed = parts
         .headers
         .contains_key(HEADER_KEY)
         .then(|| verify(&parts, &body, api));
     let signer = signed.as_ref().and_then(|signed| signed.as_ref().ok());
-    if let (Some(seen), Some(signer)) = (parts.extensions.get::<Signer>(), signer) {
-        // One request has one signer.
-        let _ = seen.0.set(signer.key);
+    if let (Some(signer_slot), Some(signer)) = (parts.extensions.get::<Signer>(), signer) {
+        // The slot is still empty, because a request has only one signer.
+        let _ = signer_slot.0.set(signer.key);
     }
+
     let token = signer.and_then(|_| proven_token(&parts.headers, api));
     let caller = caller.unwrap_or_else(|| match (signer, &token) {
         (Some(_), Some(TokenId::Instance(_))) => Caller::Known,
         (Some(signer), _) if api.registry.trusts(&signer.key) => Caller::Known,
-        _ => Caller::Stranger,
+        _ => Caller::Unknown,
     });
-    let place = api.admission.place(caller, connection)?;
+    let permit = api.admission.admit(caller, connection)?;
     Ok(Call {
         parts,
         body,
         signed,
         token,
-        _place: place,
+        _permit: permit,
     })
 }
 
-/// Returns the token that the signer of a request has proven to have. The signature was checked.
+/// Returns the token that the signer of a request has proven to have. The request's signature must
+/// have been checked already.
 fn proven_token(headers: &HeaderMap, api: &Api) -> Option<TokenId> {
     let proof: TokenPossessionProof = text(headers, HEADER_TOKEN)?.parse().ok()?;
     let signature = RequestSignature::from_headers(|name| text(headers, name)).ok()?;
@@ -153,12 +164,13 @@ fn signed_path(parts: &Parts) -> &str {
     parts.uri.path_and_query().map_or("/", |path| path.as_str())
 }
 
-/// Checks the signature of a request. The counter is checked by the registry.
+/// Checks the signature of a request. The registry checks the anti-replay counter later.
 pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<VerifiedCaller, ApiError> {
     let signature = RequestSignature::from_headers(|name| text(&parts.headers, name))?;
     let path = signed_path(parts);
     let now_ms = wall_ms();
     signature.verify(parts.method.as_str(), path, body, now_ms)?;
+
     let started_ms = api.registry.started_ms();
     if signature.timestamp_ms < started_ms {
         // The previous process, whose counters are lost, may have accepted the request.
@@ -179,7 +191,7 @@ impl FromRequest<Api> for Call {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        arrived(request, api, None).await
+        receive_call(request, api, None).await
     }
 }
 
@@ -190,7 +202,7 @@ pub(super) struct OnControlSocket {
     pub(super) uid: Option<u32>,
 }
 
-/// A call of an operator: without the admin token the body is not read.
+/// A call of an operator. The body is read only after the operator is authenticated.
 #[derive(Debug)]
 pub(super) struct OperatorCall(Call);
 
@@ -198,11 +210,12 @@ impl FromRequest<Api> for OperatorCall {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        own_page(request.headers())?;
+        check_same_origin(request.headers())?;
         let actor = Actor::of(&request, api)?;
-        let call = arrived(request, api, Some(Caller::Known)).await?;
+        let call = receive_call(request, api, Some(Caller::Known)).await?;
 
-        // Recorded first, so that the trail shows refused attempts too.
+        // Record the call before checking its scope, so that the audit trail shows refused attempts
+        // too.
         audit::record(&actor, &call, api).await?;
         check_scope(actor.scope, &call.parts)?;
         call.mutating()?;
@@ -216,7 +229,8 @@ impl OperatorCall {
         self.0.json()
     }
 
-    /// Whether the caller is the user who runs the registry, and not only has its admin token.
+    /// Returns whether the caller is the user who runs the registry, rather than just a holder of
+    /// the admin token.
     pub(super) fn is_on_control_socket(&self) -> bool {
         self.0.parts.extensions.get::<OnControlSocket>().is_some()
     }
@@ -227,8 +241,8 @@ impl OperatorCall {
     }
 }
 
-/// A call of a reader of stored history: with the admin token, or with the token that the runtime gave it. It is too frequent for
-/// the audit log.
+/// A call of a history reader, a process that serves stored blocks. The reader presents the admin
+/// token, or the token that the runtime gave it. These calls are too frequent for the audit trail.
 #[derive(Debug)]
 pub(super) struct ReaderCall {
     call: Call,
@@ -240,7 +254,7 @@ impl FromRequest<Api> for ReaderCall {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        own_page(request.headers())?;
+        check_same_origin(request.headers())?;
         let token = api.registry.reader_token().reveal().parse::<BearerToken>();
         let is_managed = token.is_ok_and(|token| token.is_shown(request.headers()));
         let scope = if is_managed {
@@ -249,7 +263,7 @@ impl FromRequest<Api> for ReaderCall {
             Actor::of(&request, api)?.scope
         };
 
-        let call = arrived(request, api, Some(Caller::Known)).await?;
+        let call = receive_call(request, api, Some(Caller::Known)).await?;
         check_scope(scope, &call.parts)?;
         Ok(Self { call, is_managed })
     }
@@ -268,7 +282,7 @@ impl ReaderCall {
     }
 }
 
-/// A call of a node about itself, or of an operator: the latter shows the admin token instead of a signature.
+/// A call that a node signs about itself, or that an operator makes with the admin token.
 #[derive(Debug)]
 pub(super) enum ReportCall {
     /// A caller with the admin token.
@@ -282,11 +296,14 @@ impl FromRequest<Api> for ReportCall {
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
         let headers = request.headers();
-        if headers.contains_key(header::AUTHORIZATION) || !headers.contains_key(HEADER_KEY) {
+        let is_operator_call =
+            headers.contains_key(header::AUTHORIZATION) || !headers.contains_key(HEADER_KEY);
+        if is_operator_call {
             return Ok(Self::Operator(
                 OperatorCall::from_request(request, api).await?,
             ));
         }
+
         let call = Call::from_request(request, api).await?;
         call.mutating()?;
         Ok(Self::Node(call))
@@ -297,8 +314,9 @@ fn text(headers: &HeaderMap, name: impl header::AsHeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Writes whole numbers without a fraction. The depth of `value` is bounded by the parser.
-fn whole_numbers(value: &mut Value) {
+/// Converts floats such as 5.0 to integers. The parser bounds the depth of `value`, and thus the
+/// recursion.
+fn normalise_whole_numbers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
             // Negative numbers fit no field, with or without a fraction.
@@ -309,21 +327,24 @@ fn whole_numbers(value: &mut Value) {
                 *number = (whole as u64).into();
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(normalise_whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(normalise_whole_numbers),
         _ => {}
     }
 }
 
 /// Refuses requests that a foreign web page makes a browser send.
-fn own_page(headers: &HeaderMap) -> Result<(), RequestFault> {
+fn check_same_origin(headers: &HeaderMap) -> Result<(), RequestFault> {
     let Some(origin) = text(headers, header::ORIGIN) else {
         return Ok(());
     };
+
     let authority = origin.split_once("://").map(|(_, authority)| authority);
-    if authority.is_some() && authority == text(headers, header::HOST) {
+    let is_same_origin = authority.is_some() && authority == text(headers, header::HOST);
+    if is_same_origin {
         return Ok(());
     }
+
     Err(RequestFault::ForeignPage {
         origin: origin.to_owned(),
     })
@@ -349,45 +370,49 @@ impl Call {
         text(&self.parts.headers, name)
     }
 
-    /// Checks what holds for every call that changes something: no foreign web page as its origin, and JSON
-    /// as its content type if there is a body.
+    /// Checks the rules for every mutating call: its origin is not a foreign web page, and its
+    /// body, if any, has the content type JSON.
     pub(super) fn mutating(&self) -> Result<(), RequestFault> {
-        own_page(&self.parts.headers)?;
+        check_same_origin(&self.parts.headers)?;
         if self.body.is_empty() {
             return Ok(());
         }
-        let kind = self.text(header::CONTENT_TYPE).unwrap_or_default();
-        let essence = kind.split(';').next().unwrap_or_default().trim();
-        if essence.eq_ignore_ascii_case("application/json") {
+
+        let content_type = self.text(header::CONTENT_TYPE).unwrap_or_default();
+        let media_type = content_type.split(';').next().unwrap_or_default().trim();
+        if media_type.eq_ignore_ascii_case("application/json") {
             Ok(())
         } else {
             Err(RequestFault::ContentType {
-                found: kind.to_owned(),
+                found: content_type.to_owned(),
             })
         }
     }
 
-    /// Parses the body: an object, in which 5.0 is the number 5, as in JSON Schema. Not in a long one, which only nodes
-    /// send: it would be held as a tree, which takes many times its memory.
+    /// Parses the body as a JSON object. As in JSON Schema, 5.0 counts as the integer 5, except in
+    /// a large body, which only nodes send. The conversion needs a tree of values, which takes many
+    /// times the memory of the body.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, RequestFault> {
         if self.body.len() > MAX_TREE_BYTES {
             return json::from_slice(&self.body).map_err(|e| RequestFault::BadField {
                 detail: e.to_string(),
             });
         }
+
         let mut value: Value = json::from_slice(&self.body).map_err(|e| RequestFault::NotJson {
             detail: e.to_string(),
         })?;
         if !value.is_object() {
             return Err(RequestFault::NotObject);
         }
-        whole_numbers(&mut value);
+
+        normalise_whole_numbers(&mut value);
         serde_json::from_value(value).map_err(|e| RequestFault::BadField {
             detail: e.to_string(),
         })
     }
 
-    /// Whether the call claims to be a node's.
+    /// Returns whether the call claims to be signed by a node, validly or not.
     pub(super) fn claims_signature(&self) -> bool {
         self.signed.is_some()
     }
@@ -406,8 +431,8 @@ impl Call {
         }
     }
 
-    /// Returns the signer, whatever its clock says: a machine that resumes from a snapshot has an
-    /// old one. Only for calls that may be replayed without harm.
+    /// Returns the signer without checking the timestamp, because a machine that resumes from a
+    /// snapshot has an outdated clock. Use this only for calls that are harmless to replay.
     pub(super) fn signed_at_any_time(&self) -> Result<VerifiedCaller, ApiError> {
         let signature = RequestSignature::from_headers(|name| self.text(name))?;
         let method = self.parts.method.as_str();
@@ -420,11 +445,12 @@ impl Call {
         })
     }
 
-    /// Whether a node that is on record signed the call.
+    /// Returns whether a registered node signed the call.
     pub(super) fn is_known(&self, api: &Api) -> bool {
-        let signed = self.signed.as_ref();
-        let signed = signed.and_then(|signed| signed.as_ref().ok());
-        signed.is_some_and(|signed| api.registry.knows(&signed.key))
+        self.signed
+            .as_ref()
+            .and_then(|signed| signed.as_ref().ok())
+            .is_some_and(|signer| api.registry.knows(&signer.key))
     }
 
     /// Returns the token that the signer has proven to have.

@@ -30,80 +30,88 @@ use super::{
 };
 use crate::service::{Registry, ServiceError};
 
-/// Least time between two lists of peers. Anybody with the join token can change the list; the answers to it then use a
-/// quarter of the calls that a validator may make.
+/// The minimum time between two peer lists. Anybody with the join token can change the list. Even
+/// then, the answers to the lists use only a quarter of a validator's rate limit.
 const PEERS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The next directives, and what was sent then; see [`Registry::orders`].
+/// The next directives, with the updated record of what was sent; see [`Registry::orders`].
 type Orders = Result<Option<(Vec<SignedDirective>, SentDirectives)>, ServiceError>;
 
 struct DirectiveStream {
     registry: Registry,
     stream: ControlStream,
-    changed: watch::Receiver<u64>,
-    first: bool,
+    streams_changed: watch::Receiver<u64>,
+    is_first_poll: bool,
     sent: SentDirectives,
-    ready: VecDeque<SignedDirective>,
-    /// The next directives, while they are made: what signs them may take its time.
-    asked: Option<BoxFuture<'static, Orders>>,
-    /// When the next ones may be made; see [`PEERS_INTERVAL`].
+    ready_directives: VecDeque<SignedDirective>,
+    /// The request for the next directives, while it is in progress. Signing may be slow, so
+    /// keep-alives are sent meanwhile.
+    pending_orders: Option<BoxFuture<'static, Orders>>,
+    /// The earliest time to request further directives; see [`PEERS_INTERVAL`].
     paused_until: Option<Instant>,
     _busy: Option<Busy>,
 }
 
 impl DirectiveStream {
-    /// Returns the next line: a directive, or an empty one that keeps the connection alive. `None` when a newer
-    /// stream of the node replaced this one, or the registry ends.
+    /// Returns the next line: a directive, or an empty line as a keep-alive. Returns `None` when a
+    /// newer stream of the node has replaced this one, or the registry shuts down.
     async fn next_line(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(directive) = self.ready.pop_front() {
+            if let Some(directive) = self.ready_directives.pop_front() {
                 if matches!(directive.directive, Directive::Peers { .. }) {
                     self.paused_until = Some(Instant::now() + PEERS_INTERVAL);
                 }
-                return Some(line(&directive));
+                return Some(json_line(&directive));
             }
-            if let Some(asked) = &mut self.asked {
+
+            if let Some(pending_orders) = &mut self.pending_orders {
                 let orders = tokio::select! {
                     biased;
-                    orders = asked => orders,
+                    orders = pending_orders => orders,
                     () = sleep(KEEP_ALIVE) => return Some(Bytes::from_static(b"\n")),
                 };
-                self.asked = None;
+                self.pending_orders = None;
                 let (directives, sent) = orders.ok()??;
-                self.ready = directives.into();
+                self.ready_directives = directives.into();
                 self.sent = sent;
                 continue;
             }
-            if !std::mem::take(&mut self.first) {
+
+            // A new stream requests directives at once. Afterwards it waits for a change.
+            if !std::mem::take(&mut self.is_first_poll) {
                 tokio::select! {
                     biased;
                     () = self.registry.ending().cancelled() => return None,
-                    changed = self.changed.changed() => changed.ok()?,
+                    changed = self.streams_changed.changed() => changed.ok()?,
                     () = sleep(KEEP_ALIVE) => return Some(Bytes::from_static(b"\n")),
                 }
             }
             if let Some(until) = self.paused_until.take() {
                 sleep_until(until).await;
             }
-            // Marked as seen before the directives are made: later changes wake this task again.
-            self.changed.borrow_and_update();
+
+            // Mark the change as seen before requesting directives, so that a later change wakes
+            // this task again.
+            self.streams_changed.borrow_and_update();
             let sent = std::mem::take(&mut self.sent);
-            let (registry, stream) = (self.registry.clone(), self.stream.clone());
-            self.asked = Some(async move { registry.orders(&stream, sent).await }.boxed());
+            let registry = self.registry.clone();
+            let stream = self.stream.clone();
+            self.pending_orders = Some(async move { registry.orders(&stream, sent).await }.boxed());
         }
     }
 }
 
 impl Drop for DirectiveStream {
     fn drop(&mut self) {
-        let (registry, stream) = (self.registry.clone(), self.stream.clone());
+        let registry = self.registry.clone();
+        let stream = self.stream.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { registry.close_control(stream).await });
         }
     }
 }
 
-fn line(directive: &SignedDirective) -> Bytes {
+fn json_line(directive: &SignedDirective) -> Bytes {
     let mut line =
         serde_json::to_vec(directive).expect("every field of a directive has a form in JSON");
     line.push(b'\n');
@@ -144,7 +152,8 @@ pub(super) async fn control(
     })?;
     let signed = call.signed(&api)?;
     let after = query.0.after.unwrap_or_default();
-    let changed = api.registry.streams_changed();
+
+    let streams_changed = api.registry.streams_changed();
     let directives = DirectiveStream {
         stream: api
             .registry
@@ -152,20 +161,21 @@ pub(super) async fn control(
             .call(move |core, at| core.nodes().open_control_stream(at, signed, after))
             .await?,
         registry: api.registry,
-        changed,
-        first: true,
+        streams_changed,
+        is_first_poll: true,
         sent: SentDirectives::after(after),
-        ready: VecDeque::new(),
-        asked: None,
+        ready_directives: VecDeque::new(),
+        pending_orders: None,
         paused_until: None,
         _busy: call.streaming(),
     };
+
     let lines = stream::unfold(directives, |mut directives| async move {
         let line = directives.next_line().await?;
         Some((Ok::<_, Infallible>(line), directives))
     });
-    let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
-    Ok((kind, Body::from_stream(lines)).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/x-ndjson")];
+    Ok((content_type, Body::from_stream(lines)).into_response())
 }
 
 /// Result of a directive
@@ -189,6 +199,7 @@ pub(super) async fn answers(
     call.mutating()?;
     let signed = call.signed(&api)?;
     let answer: ControlAnswer = call.json()?;
+
     let text = format!(
         "recorded the response to directive {}",
         answer.directive_number

@@ -1,7 +1,8 @@
 //! The dashboard: a page for people, whose files are part of this program.
 //!
-//! The files are the same for everybody and show nothing of the network, so they need no token. The page reads `/live`
-//! and `/status` like any other client, and asks the gateway for blocks and transactions; the registry sees no JSON-RPC.
+//! The files are the same for everybody and reveal nothing about the network, so they need no
+//! token. The page reads `/live` and `/status` like any other client, and asks the gateway for
+//! blocks and transactions. The registry sees no JSON-RPC.
 
 use axolotl_pages::{DASHBOARD, File, REFERENCE};
 use axum::{
@@ -20,15 +21,15 @@ use super::{
 };
 
 /// Returns the gateway's origin, as the browser that sent these headers reaches it.
-fn gateway(api: &Api, headers: &HeaderMap) -> Option<String> {
+fn gateway_url(api: &Api, headers: &HeaderMap) -> Option<String> {
     let host = headers.get(header::HOST);
     api.gateway
         .seen_from(host.and_then(|host| host.to_str().ok()))
 }
 
 /// Answers with a file, or with 304 if the browser has it.
-fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
-    let source = gateway(api, headers).map(|url| policy_source(&url));
+fn serve_file(file: &File, api: &Api, headers: &HeaderMap) -> Response {
+    let source = gateway_url(api, headers).map(|url| policy_source(&url));
     axolotl_pages::serve(file, source.as_deref(), headers)
 }
 
@@ -45,13 +46,13 @@ fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
 pub(super) async fn page(
     State(api): State<Api>,
     headers: HeaderMap,
-    _place: RequestPermit,
+    _permit: RequestPermit,
 ) -> Response {
-    answer(&DASHBOARD, &api, &headers)
+    serve_file(&DASHBOARD, &api, &headers)
 }
 
 /// Redirects a route of EIP-3091, such as `/tx/HASH`, to that view of the page.
-pub(super) async fn explorer_link(uri: Uri, _place: RequestPermit) -> Redirect {
+pub(super) async fn explorer_link(uri: Uri, _permit: RequestPermit) -> Redirect {
     axolotl_pages::redirect_to_view(&uri)
 }
 
@@ -59,9 +60,9 @@ pub(super) async fn explorer_link(uri: Uri, _place: RequestPermit) -> Redirect {
 pub(super) async fn reference(
     State(api): State<Api>,
     headers: HeaderMap,
-    _place: RequestPermit,
+    _permit: RequestPermit,
 ) -> Response {
-    answer(&REFERENCE, &api, &headers)
+    serve_file(&REFERENCE, &api, &headers)
 }
 
 /// Answers with a file of the page.
@@ -72,15 +73,15 @@ pub(super) async fn file(
     State(api): State<Api>,
     uri: Uri,
     headers: HeaderMap,
-    _place: RequestPermit,
+    _permit: RequestPermit,
 ) -> Result<Response, ApiError> {
     let file = File::at(uri.path()).ok_or_else(|| RequestFault::NoSuchPath {
         path: uri.path().to_owned(),
     })?;
-    Ok(answer(file, &api, &headers))
+    Ok(serve_file(file, &api, &headers))
 }
 
-/// What the page must know before it asks anybody.
+/// The settings that the page needs before its first API call.
 #[derive(Debug, Serialize)]
 pub(super) struct PageSettings {
     gateway_url: Option<String>,
@@ -92,10 +93,10 @@ pub(super) struct PageSettings {
 pub(super) async fn settings(
     State(api): State<Api>,
     headers: HeaderMap,
-    _place: RequestPermit,
+    _permit: RequestPermit,
 ) -> Json<PageSettings> {
     Json(PageSettings {
-        gateway_url: gateway(&api, &headers),
+        gateway_url: gateway_url(&api, &headers),
         gateway: api.gateway.clone(),
     })
 }

@@ -18,8 +18,8 @@ use strum::{IntoStaticStr, VariantNames};
 
 use crate::service::ServiceError;
 
-/// Type of problems without a page of their own.
-const BLANK: &str = "about:blank";
+/// The type URI of problems that have no documentation page of their own (RFC 9457).
+const UNTYPED: &str = "about:blank";
 
 /// A fault of a request that does not depend on the state of the cluster, or a reason why the request cannot
 /// be answered now.
@@ -51,7 +51,7 @@ pub enum RequestFault {
     #[error("internal error; see the registry's log")]
     Failed,
     /// The registry cannot do its job now.
-    #[error("{}", join(.obstacles))]
+    #[error("{}", join_messages(.obstacles))]
     NotReady {
         /// The obstacles.
         obstacles: Vec<Notice>,
@@ -65,13 +65,13 @@ pub enum RequestFault {
     /// The body did not arrive completely.
     #[error("the request body was truncated")]
     BodyBroken,
-    /// The body is no JSON.
+    /// The body is not JSON.
     #[error("request body: {detail}")]
     NotJson {
         /// The parser's explanation, for people.
         detail: String,
     },
-    /// The body is JSON, but no object.
+    /// The body is JSON, but not an object.
     #[error("request body: expected an object")]
     NotObject,
     /// A field of the body is missing or invalid.
@@ -98,7 +98,7 @@ pub enum RequestFault {
         /// The parser's explanation, for people.
         detail: String,
     },
-    /// `Last-Event-ID` is no number.
+    /// `Last-Event-ID` is not a number.
     #[error("Last-Event-ID is not a number")]
     LastEventId,
     /// A foreign web page made a browser send the request.
@@ -107,7 +107,7 @@ pub enum RequestFault {
         /// The page's origin.
         origin: String,
     },
-    /// A browser found the registry by a name that is not its own: the page may be a foreign one.
+    /// A browser reached the registry under an unknown host name, so the page may be a foreign one.
     #[error(
         "unknown host name {host:?}; if it belongs to this registry, add it to REGISTRY_HOSTS, otherwise use the registry's IP \
          address"
@@ -133,7 +133,7 @@ pub enum RequestFault {
         "this admin token is limited to `{scope}`, which does not include this call; use one without a limit"
     )]
     TokenLimited {
-        /// The word that ends the token's line.
+        /// The scope, as written at the end of the token's line in the token file.
         scope: &'static str,
     },
     /// A node that nobody has approved reads more than joining needs.
@@ -141,8 +141,8 @@ pub enum RequestFault {
         "this node is not approved, so it may read only what joining needs; approve or endorse it, or use the read token"
     )]
     NodeUnapproved,
-    /// The time stamp is from before the start of this process, which may have lost the counter of the
-    /// request.
+    /// The request was signed before this process started. It may be a replay, because the
+    /// anti-replay counters of the previous process are lost.
     #[error(
         "timestamp {timestamp_ms} is before this registry's start at {started_ms}; the server's time is {now_ms}; try again"
     )]
@@ -205,8 +205,11 @@ pub enum RequestFault {
     },
 }
 
-fn join(notices: &[Notice]) -> String {
-    let texts: Vec<&str> = notices.iter().map(|n| n.message.as_str()).collect();
+fn join_messages(notices: &[Notice]) -> String {
+    let texts: Vec<&str> = notices
+        .iter()
+        .map(|notice| notice.message.as_str())
+        .collect();
     texts.join("; ")
 }
 
@@ -244,16 +247,17 @@ impl RequestFault {
         }
     }
 
-    fn kind(&self) -> &'static str {
+    fn type_uri(&self) -> &'static str {
         match self {
             Self::BeforeStart { .. } => problem::CLOCK,
             Self::NoGenesis => problem::FORMING,
-            _ => BLANK,
+            _ => UNTYPED,
         }
     }
 }
 
-/// The code of an error, on its response, for the layers that count and record it.
+/// A response extension with the error's code, for the middleware that updates the metrics and the
+/// audit trail.
 #[derive(Clone, Debug)]
 pub(super) struct ErrorCode(pub(super) String);
 
@@ -261,25 +265,25 @@ pub(super) struct ErrorCode(pub(super) String);
 #[derive(Clone, Debug)]
 pub struct ApiError {
     status: StatusCode,
-    kind: &'static str,
+    type_uri: &'static str,
     notice: Notice,
-    proof: Option<Box<SignedStopOrNoVoteOrder>>,
+    signed_stop_order: Option<Box<SignedStopOrNoVoteOrder>>,
 }
 
 impl ApiError {
-    fn of_kind(status: StatusCode, kind: &'static str, notice: impl Into<Notice>) -> Self {
+    fn new(status: StatusCode, type_uri: &'static str, notice: impl Into<Notice>) -> Self {
         Self {
             status,
-            kind,
+            type_uri,
             notice: notice.into(),
-            proof: None,
+            signed_stop_order: None,
         }
     }
 }
 
 impl From<RequestFault> for ApiError {
     fn from(fault: RequestFault) -> Self {
-        Self::of_kind(fault.status(), fault.kind(), &fault)
+        Self::new(fault.status(), fault.type_uri(), &fault)
     }
 }
 
@@ -287,16 +291,18 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let code = ErrorCode(self.notice.code.clone());
         let problem = Problem {
-            type_uri: self.kind.to_owned(),
+            type_uri: self.type_uri.to_owned(),
             title: self.status.canonical_reason().unwrap_or("Error").to_owned(),
             status: self.status.as_u16(),
             code: self.notice.code,
             data: self.notice.data,
             detail: self.notice.message,
-            signed_stop_order: self.proof,
+            signed_stop_order: self.signed_stop_order,
         };
+
         let mut response = (self.status, Json(problem)).into_response();
         response.extensions_mut().insert(code);
+
         let headers = response.headers_mut();
         headers.insert(
             header::CONTENT_TYPE,
@@ -320,31 +326,31 @@ impl IntoResponse for ApiError {
 
 impl From<RequestSignatureError> for ApiError {
     fn from(error: RequestSignatureError) -> Self {
-        let kind = match error {
+        let type_uri = match error {
             RequestSignatureError::Clock { .. } => problem::CLOCK,
-            _ => BLANK,
+            _ => UNTYPED,
         };
         let notice = Notice::new(error.code(), error);
-        Self::of_kind(StatusCode::UNAUTHORIZED, kind, notice)
+        Self::new(StatusCode::UNAUTHORIZED, type_uri, notice)
     }
 }
 
 impl From<CallRefusal> for ApiError {
     fn from(refusal: CallRefusal) -> Self {
-        let (status, kind) = match &refusal {
+        let (status, type_uri) = match &refusal {
             CallRefusal::Invalid { .. } | CallRefusal::TwoLeaders { .. } => {
-                (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
+                (StatusCode::UNPROCESSABLE_ENTITY, UNTYPED)
             }
             CallRefusal::JoinToken => (StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN),
-            CallRefusal::Barred => (StatusCode::FORBIDDEN, BLANK),
+            CallRefusal::Barred => (StatusCode::FORBIDDEN, UNTYPED),
             CallRefusal::UnknownKey => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
-            CallRefusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, BLANK),
+            CallRefusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, UNTYPED),
             CallRefusal::Replay { .. } => (StatusCode::CONFLICT, problem::REPLAY),
             CallRefusal::Incarnation { .. }
             | CallRefusal::OtherStart { .. }
             | CallRefusal::RunsTwice { .. }
             | CallRefusal::OtherVolume
-            | CallRefusal::VolumeTaken { .. } => (StatusCode::CONFLICT, BLANK),
+            | CallRefusal::VolumeTaken { .. } => (StatusCode::CONFLICT, UNTYPED),
             CallRefusal::LabelTaken { .. } => (StatusCode::CONFLICT, problem::LABEL_TAKEN),
             CallRefusal::StoreLost { .. } => (StatusCode::CONFLICT, problem::STORE_LOST),
             CallRefusal::OtherChain { .. } => (StatusCode::CONFLICT, problem::OTHER_CHAIN),
@@ -361,10 +367,10 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::AlreadyRunning { .. }
             | CallRefusal::StartFenced { .. }
             | CallRefusal::NothingMissing
-            | CallRefusal::NotRunning { .. } => (StatusCode::CONFLICT, BLANK),
-            CallRefusal::NothingKept { .. } => (StatusCode::NOT_FOUND, BLANK),
-            CallRefusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, BLANK),
-            CallRefusal::TooManyTokens => (StatusCode::CONFLICT, BLANK),
+            | CallRefusal::NotRunning { .. } => (StatusCode::CONFLICT, UNTYPED),
+            CallRefusal::NothingKept { .. } => (StatusCode::NOT_FOUND, UNTYPED),
+            CallRefusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, UNTYPED),
+            CallRefusal::TooManyTokens => (StatusCode::CONFLICT, UNTYPED),
             CallRefusal::NoSuchNode { .. } => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
             CallRefusal::Quorum { .. } | CallRefusal::UpgradeStopsChain { .. } => {
                 (StatusCode::CONFLICT, problem::QUORUM)
@@ -385,18 +391,18 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::ParamsRefused { .. }
             | CallRefusal::ProposalOpen { .. }
             | CallRefusal::Maintenance(_)
-            | CallRefusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
+            | CallRefusal::ValidatorsChange => (StatusCode::CONFLICT, UNTYPED),
             CallRefusal::Recovery(RecoveryRefusal::NotExactlyOneDecision) => {
-                (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
+                (StatusCode::UNPROCESSABLE_ENTITY, UNTYPED)
             }
             CallRefusal::Recovery(RecoveryRefusal::NoChain) => {
                 (StatusCode::CONFLICT, problem::FORMING)
             }
             CallRefusal::Recovery(_) => (StatusCode::CONFLICT, problem::QUORUM),
-            CallRefusal::Full => (StatusCode::SERVICE_UNAVAILABLE, BLANK),
-            CallRefusal::TooMany => (StatusCode::TOO_MANY_REQUESTS, BLANK),
+            CallRefusal::Full => (StatusCode::SERVICE_UNAVAILABLE, UNTYPED),
+            CallRefusal::TooMany => (StatusCode::TOO_MANY_REQUESTS, UNTYPED),
         };
-        Self::of_kind(status, kind, &refusal)
+        Self::new(status, type_uri, &refusal)
     }
 }
 
@@ -405,8 +411,8 @@ impl From<ServiceError> for ApiError {
         match error {
             ServiceError::Call(CallError::Refused(refusal)) => refusal.into(),
             ServiceError::Call(CallError::OtherProcess { refusal, proof }) => Self {
-                proof: Some(proof),
-                ..Self::of_kind(StatusCode::CONFLICT, problem::OTHER_PROCESS, &refusal)
+                signed_stop_order: Some(proof),
+                ..Self::new(StatusCode::CONFLICT, problem::OTHER_PROCESS, &refusal)
             },
             ServiceError::Ending => RequestFault::Ending.into(),
             // The cause is in the log.

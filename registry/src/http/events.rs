@@ -21,9 +21,9 @@ use crate::service::Registry;
 
 struct EventSubscription {
     registry: Registry,
-    newest: watch::Receiver<u64>,
-    last: u64,
-    ready: VecDeque<Event>,
+    newest_event_id: watch::Receiver<u64>,
+    last_sent_id: u64,
+    ready_events: VecDeque<Event>,
     _permit: OwnedSemaphorePermit,
     _busy: Option<Busy>,
 }
@@ -32,18 +32,25 @@ impl EventSubscription {
     /// Returns the next event; `None` when the registry ends.
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if let Some(event) = self.ready.pop_front() {
-                self.last = event.id;
+            if let Some(event) = self.ready_events.pop_front() {
+                self.last_sent_id = event.id;
                 return Some(event);
             }
-            // Marked as seen before the store is read: later events wake this task again.
-            self.newest.borrow_and_update();
-            self.ready = self.registry.events_after(self.last).await.ok()?.into();
-            if self.ready.is_empty() {
+
+            // Mark the newest ID as seen before reading the store, so that a later event wakes this
+            // task again.
+            self.newest_event_id.borrow_and_update();
+            self.ready_events = self
+                .registry
+                .events_after(self.last_sent_id)
+                .await
+                .ok()?
+                .into();
+            if self.ready_events.is_empty() {
                 tokio::select! {
                     biased;
                     () = self.registry.ending().cancelled() => return None,
-                    changed = self.newest.changed() => changed.ok()?,
+                    changed = self.newest_event_id.changed() => changed.ok()?,
                 }
             }
         }
@@ -89,23 +96,24 @@ pub(super) async fn events(
     call: Call,
 ) -> Result<Sse<impl Stream<Item = Result<sse::Event, Infallible>>>, ApiError> {
     call.may_read(&api)?;
-    let last = last_event_id(call.headers())?;
+    let last_sent_id = last_event_id(call.headers())?;
     let permit = api
         .event_streams
         .clone()
         .try_acquire_owned()
         .map_err(|_| RequestFault::Busy)?;
-    let reader = EventSubscription {
-        newest: api.registry.newest_event(),
+
+    let subscription = EventSubscription {
+        newest_event_id: api.registry.newest_event(),
         registry: api.registry,
-        last,
-        ready: VecDeque::new(),
+        last_sent_id,
+        ready_events: VecDeque::new(),
         _permit: permit,
         _busy: call.streaming(),
     };
-    let events = stream::unfold(reader, |mut reader| async move {
-        let event = reader.next().await?;
-        Some((Ok(to_sse(&event)), reader))
+    let events = stream::unfold(subscription, |mut subscription| async move {
+        let event = subscription.next().await?;
+        Some((Ok(to_sse(&event)), subscription))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)))
 }

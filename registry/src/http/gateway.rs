@@ -13,7 +13,7 @@ const DEFAULT_PORT: u16 = 8545;
 pub enum GatewayAddress {
     /// At the default port, if there is a gateway at all.
     Unset,
-    /// At this port of the host at which they found the registry.
+    /// At this port of the host at which the browser reached the registry.
     Port(u16),
     /// At this URL.
     Origin {
@@ -23,34 +23,40 @@ pub enum GatewayAddress {
 }
 
 impl GatewayAddress {
-    /// Returns the gateway at a URL without credentials or a query; `None` for any other text.
+    /// Parses a gateway's URL. Returns `None` unless it is an HTTP or HTTPS URL without credentials
+    /// or a query.
     pub fn of_url(url: &str) -> Option<Self> {
         let (scheme, rest) = url.split_once("://")?;
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let is_plain = path
+        let has_plain_path = path
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte));
-        // To a proxy, `/rpc` and `/rpc/` are different paths.
+
+        // Keep a non-empty path exactly as given: to a proxy, `/rpc` and `/rpc/` are different
+        // paths.
         let rest = if path.trim_matches('/').is_empty() {
             authority
         } else {
             rest
         };
+
         let scheme = scheme.to_ascii_lowercase();
-        let is_valid =
-            ["http", "https"].contains(&scheme.as_str()) && is_authority(authority) && is_plain;
+        let is_http = ["http", "https"].contains(&scheme.as_str());
+        let is_valid = is_http && is_authority(authority) && has_plain_path;
         is_valid.then(|| Self::Origin {
             origin: format!("{scheme}://{rest}"),
         })
     }
 
-    /// Returns the gateway's URL for a browser that found the registry at `host`, which is its `Host` header.
+    /// Returns the gateway's URL for a browser that reached the registry with `host` as its `Host`
+    /// header.
     pub fn seen_from(&self, host: Option<&str>) -> Option<String> {
         let gateway_port = match self {
             Self::Origin { origin } => return Some(origin.clone()),
             Self::Port(port) => *port,
             Self::Unset => DEFAULT_PORT,
         };
+
         let host = host.filter(|host| is_authority(host))?;
         let name = match host.rsplit_once(':') {
             Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
@@ -60,8 +66,8 @@ impl GatewayAddress {
     }
 }
 
-/// Returns the source of a Content-Security-Policy that allows a URL. Its grammar has no IPv6 addresses, so for those it is any
-/// host at that port.
+/// Returns the Content-Security-Policy source that allows a URL. The policy's grammar has no IPv6
+/// addresses, so for such an address the source allows any host at the same port.
 pub(super) fn policy_source(url: &str) -> String {
     let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
     match origin.split_once('[').zip(origin.split_once(']')) {
@@ -70,8 +76,8 @@ pub(super) fn policy_source(url: &str) -> String {
     }
 }
 
-/// Whether a text is a host with or without a port. It becomes part of a Content-Security-Policy, which blanks, commas
-/// and semicolons would change.
+/// Returns whether `text` is a host with an optional port. The text becomes part of a
+/// Content-Security-Policy, whose meaning spaces, commas and semicolons would change.
 fn is_authority(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
     !text.is_empty() && text.len() <= MAX_AUTHORITY_BYTES && text.bytes().all(allowed)

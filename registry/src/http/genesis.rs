@@ -1,4 +1,5 @@
-//! `GET /genesis`: from the store, or as a stream from a file where it has many accounts. `GET /genesis/summary` leaves these out.
+//! `GET /genesis` serves the genesis from the store, or streams it from a file if it has many
+//! accounts. `GET /genesis/summary` leaves the accounts out.
 
 use std::io::ErrorKind;
 
@@ -20,11 +21,11 @@ use super::{
     error::{ApiError, RequestFault},
 };
 
-/// Bytes of a file that an answer holds at once.
+/// The bytes of the genesis file that a response buffers at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Where a genesis with many accounts is described without them.
-const SUMMARY: &str = "/genesis/summary";
+const SUMMARY_PATH: &str = "/genesis/summary";
 
 /// The genesis document
 #[utoipa::path(
@@ -38,16 +39,21 @@ const SUMMARY: &str = "/genesis/summary";
 )]
 pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
     call.may_read(&api)?;
+
     let genesis = api
         .registry
         .for_readers()
         .with_core(|core, _| core.views().genesis().cloned())
         .await?;
     let genesis = genesis.ok_or(RequestFault::NoGenesis)?;
+
+    // A genesis with many accounts is stored without `alloc`, and is streamed from its file.
     if genesis.get("alloc").is_some() {
         return Ok(Json(genesis).into_response());
     }
-    // Strangers with open streams must not keep a node from joining. Nodes have connections of their own, which bound them.
+
+    // Registered nodes need no stream permit, so that unknown callers with open streams cannot keep
+    // a node from joining. The connections reserved for nodes bound their streams instead.
     let permit = if call.is_known(&api) {
         None
     } else {
@@ -55,19 +61,21 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
         let permit = streams.try_acquire_owned();
         Some(permit.map_err(|_| RequestFault::Busy)?)
     };
+
     let path = api.registry.genesis_file();
     let file = File::open(&path).await.map_err(|error| {
         tracing::error!(path = %path.display(), %error, "cannot read the genesis; restore this chain's genesis document at this path");
         RequestFault::Failed
     })?;
-    let held = (permit, call.streaming());
+
+    let guards = (permit, call.streaming());
     let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES).map(move |chunk| {
-        // Until the last chunk is taken.
-        let _held = &held;
+        // Hold the permit and keep the connection marked as busy until the last chunk is taken.
+        let _guards = &guards;
         chunk
     });
-    let kind = [(header::CONTENT_TYPE, "application/json")];
-    Ok((kind, Body::from_stream(chunks)).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/json")];
+    Ok((content_type, Body::from_stream(chunks)).into_response())
 }
 
 /// The genesis without its accounts
@@ -84,14 +92,15 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
 )]
 pub(super) async fn summary(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
     call.may_read(&api)?;
+
     let path = api.registry.genesis_summary_file();
     match tokio::fs::read(&path).await {
         Ok(text) => {
-            let kind = [(header::CONTENT_TYPE, "application/json")];
-            Ok((kind, text).into_response())
+            let content_type = [(header::CONTENT_TYPE, "application/json")];
+            Ok((content_type, text).into_response())
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let path = SUMMARY.to_owned();
+            let path = SUMMARY_PATH.to_owned();
             Err(RequestFault::NoSuchPath { path }.into())
         }
         Err(error) => {

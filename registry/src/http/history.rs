@@ -1,6 +1,8 @@
-//! Relays stored history from its readers to the nodes that backfill (decision 74).
+//! Relays old blocks from history readers to the nodes that backfill (decision 74). A reader is a
+//! process that serves stored blocks: `axolotl snapshot serve` or the archiver.
 //!
-//! Both sides call the registry, so a reader needs no port. The registry reads neither requests nor answers.
+//! Both sides call the registry, so a reader needs no open port. The registry interprets neither
+//! requests nor answers.
 
 use std::time::Duration;
 
@@ -39,74 +41,89 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which a request waits for its answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(ANSWER_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
-/// Most requests that wait. Each holds a place that heartbeats could need.
-const MAX_WAITING: usize = 16;
+/// The most pending requests. Each holds a concurrency permit that heartbeats could need.
+const MAX_PENDING_REQUESTS: usize = 16;
 /// Longest request, in hexadecimal digits.
 const MAX_REQUEST_DIGITS: usize = 8 << 10;
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-struct Waiting {
+struct PendingRequest {
     id: ProcessId,
     reader: ProcessId,
-    /// `None` once the reader has it.
-    data: Option<String>,
-    answer: oneshot::Sender<Bytes>,
+    /// `None` once the reader has fetched the request.
+    request_hex: Option<String>,
+    answer_sender: oneshot::Sender<Bytes>,
 }
 
 /// The requests under way.
 #[derive(Debug, Default)]
 pub(super) struct Relay {
-    waiting: Mutex<Vec<Waiting>>,
-    asked: Notify,
+    waiting: Mutex<Vec<PendingRequest>>,
+    request_added: Notify,
 }
 
 impl Relay {
-    /// Returns the requests whose nodes still wait.
-    fn waiting(&self) -> MutexGuard<'_, Vec<Waiting>> {
+    /// Locks the pending requests, and drops those whose nodes have stopped waiting.
+    fn waiting(&self) -> MutexGuard<'_, Vec<PendingRequest>> {
         let mut waiting = self.waiting.lock();
-        waiting.retain(|one| !one.answer.is_closed());
+        waiting.retain(|pending| !pending.answer_sender.is_closed());
         waiting
     }
 
-    /// Returns a reader's answer to a request; `None` if there is none in time.
-    async fn ask(&self, reader: ProcessId, data: String) -> Option<Bytes> {
-        let (answer, answered) = oneshot::channel();
-        let request = Waiting {
+    /// Relays a request to a reader, and returns its answer. Returns `None` if too many requests
+    /// are pending, or no answer arrives in time.
+    async fn ask(&self, reader: ProcessId, request_hex: String) -> Option<Bytes> {
+        let (answer_sender, answer_receiver) = oneshot::channel();
+        let request = PendingRequest {
             id: ProcessId::generate(),
             reader,
-            data: Some(data),
-            answer,
+            request_hex: Some(request_hex),
+            answer_sender,
         };
-        Some(self.waiting())
-            .filter(|all| all.len() < MAX_WAITING)?
-            .push(request);
-        self.asked.notify_waiters();
-        timeout(ANSWER_TIMEOUT, answered).await.ok()?.ok()
+
+        // The block releases the lock before the readers are woken.
+        {
+            let mut waiting = self.waiting();
+            if waiting.len() >= MAX_PENDING_REQUESTS {
+                return None;
+            }
+            waiting.push(request);
+        }
+
+        self.request_added.notify_waiters();
+        timeout(ANSWER_TIMEOUT, answer_receiver).await.ok()?.ok()
     }
 
     /// Waits for the next request to a reader.
     async fn next(&self, reader: ProcessId) -> RelayedBlockRequest {
-        let take = |one: &mut Waiting| {
-            let data = one.data.take_if(|_| one.reader == reader)?;
+        let take = |pending: &mut PendingRequest| {
+            let request_hex = pending.request_hex.take_if(|_| pending.reader == reader)?;
             Some(RelayedBlockRequest {
-                id: one.id,
-                request_hex: data,
+                id: pending.id,
+                request_hex,
             })
         };
+
         loop {
-            let asked = self.asked.notified();
+            // Subscribe before looking, so that a request added in between is not missed.
+            let request_added = self.request_added.notified();
             if let Some(request) = self.waiting().iter_mut().find_map(take) {
                 return request;
             }
-            asked.await;
+            request_added.await;
         }
     }
 
+    /// Passes a reader's answer to the node that waits for it.
     fn answer(&self, id: ProcessId, bytes: Bytes) {
-        if let Some(request) = self.waiting().extract_if(.., |one| one.id == id).next() {
-            // The node may have given up this moment.
-            let _ = request.answer.send(bytes);
+        if let Some(request) = self
+            .waiting()
+            .extract_if(.., |pending| pending.id == id)
+            .next()
+        {
+            // Sending fails if the node has just stopped waiting, which is fine.
+            let _ = request.answer_sender.send(bytes);
         }
     }
 }
@@ -136,22 +153,26 @@ pub(super) async fn offer(
     call: ReaderCall,
 ) -> Result<Json<OldBlocksOfferResponse>, ApiError> {
     let offer: OldBlocksOffer = call.json()?;
-    let (reader, holds, is_managed) = (
-        offer.serving_process_id,
-        offer.offered_blocks.clone(),
-        call.is_managed,
-    );
-    let work = api.registry.with_core(move |core, at| {
-        core.views().genesis().ok_or(RequestFault::NoGenesis)?;
-        core.history()
-            .offer(at.now, offer, is_managed)
-            .ok_or(RequestFault::Busy)
-    });
-    let mut work = work.await??;
-    if holds.is_some_and(|holds| !holds.intersection(&work.missing_blocks).is_empty()) {
-        work.relayed_block_request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
+    let reader = offer.serving_process_id;
+    let offered_blocks = offer.offered_blocks.clone();
+    let is_managed = call.is_managed;
+
+    let mut response = api
+        .registry
+        .with_core(move |core, at| {
+            core.views().genesis().ok_or(RequestFault::NoGenesis)?;
+            core.history()
+                .offer(at.now, offer, is_managed)
+                .ok_or(RequestFault::Busy)
+        })
+        .await??;
+
+    let offers_missing_blocks = offered_blocks
+        .is_some_and(|offered| !offered.intersection(&response.missing_blocks).is_empty());
+    if offers_missing_blocks {
+        response.relayed_block_request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
     }
-    Ok(Json(work))
+    Ok(Json(response))
 }
 
 /// Answer a node's request for stored blocks
@@ -205,14 +226,14 @@ pub(super) async fn read(
     if !api.registry.trusts(&call.signed(&api)?.key) {
         return Err(RequestFault::ReadToken.into());
     }
+
     let invalid = |detail| RequestFault::BadQuery { detail };
     let request = query.map_err(|error| invalid(error.body_text()))?.0.request;
     if request.len() > MAX_REQUEST_DIGITS || hex::decode(&request).is_err() {
-        return Err(invalid(format!(
-            "request: expected at most {MAX_REQUEST_DIGITS} hexadecimal digits"
-        ))
-        .into());
+        let detail = format!("request: expected at most {MAX_REQUEST_DIGITS} hexadecimal digits");
+        return Err(invalid(detail).into());
     }
+
     let answer = api
         .relay
         .ask(id_in(id)?, request)
@@ -238,11 +259,10 @@ pub(super) async fn loss(
     State(api): State<Api>,
     call: OperatorCall,
 ) -> Result<Json<Notice>, ApiError> {
-    let HistoryLoss {
-        lost_blocks: blocks,
-    } = call.json()?;
-    let accepted = api
+    let HistoryLoss { lost_blocks } = call.json()?;
+    let notice = api
         .registry
-        .call(move |core, at| core.history().accept_loss(at, &blocks));
-    Ok(Json(accepted.await?))
+        .call(move |core, at| core.history().accept_loss(at, &lost_blocks))
+        .await?;
+    Ok(Json(notice))
 }

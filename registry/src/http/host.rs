@@ -1,4 +1,5 @@
-//! Refuses pages that have their own name resolved to the registry's address (DNS rebinding).
+//! Protection against DNS rebinding, in which a foreign web page has its own host name resolved to
+//! the registry's address.
 //!
 //! See [`host_names`].
 
@@ -9,7 +10,7 @@ use axum::http::{HeaderMap, header};
 
 use super::error::RequestFault;
 
-/// The names of the registry.
+/// The host names by which browsers may call the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnHosts {
     /// In lower case.
@@ -17,35 +18,37 @@ pub struct OwnHosts {
 }
 
 impl OwnHosts {
-    /// Returns these names, in any letter case.
+    /// Creates the set from names in any letter case.
     pub fn new<'a>(names: impl Iterator<Item = &'a str>) -> Self {
         Self {
             names: names.map(str::to_ascii_lowercase).collect(),
         }
     }
 
-    /// Returns this machine's own name and those in the settings.
+    /// Returns this machine's own host name and the names in the settings.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Returns whether a `Host` header names this registry. A foreign page can have its own name resolved to the
-    /// registry's address, and neither an address nor a local name.
+    /// Returns whether a `Host` header names this registry.
+    ///
+    /// IP addresses and local names always pass: a foreign page can rebind only its own DNS name.
     pub fn include(&self, host: &str) -> bool {
-        let name = host_names::name_in(host);
-        name.is_some_and(|name| host_names::is_local(&name) || self.names.contains(&name))
+        host_names::name_in(host)
+            .is_some_and(|name| host_names::is_local(&name) || self.names.contains(&name))
     }
 }
 
-/// Checks that a browser names this registry.
+/// Checks that a request from a browser has one of this registry's names in its `Host` header.
 ///
 /// # Errors
 /// When a browser sent the request to another name.
 pub(super) fn own_host(headers: &HeaderMap, hosts: &OwnHosts) -> Result<(), RequestFault> {
     let Some(host) = headers.get(header::HOST) else {
-        // Every browser names the host.
+        // Every browser sends the header, so this client is not a browser.
         return Ok(());
     };
+
     let host = String::from_utf8_lossy(host.as_bytes());
     if !host_names::is_of_browser(headers) || hosts.include(&host) {
         return Ok(());

@@ -1,8 +1,8 @@
 //! `GET /live`: status and events for dashboards, as server-sent events.
 //!
-//! One task reads the registry for all readers, and only while there are any. What changed is encoded once and shared.
-//! A reader that falls behind by more than [`MAX_BEHIND`] changes is disconnected; it connects again and goes on after
-//! the last event that it has.
+//! One task reads the registry on behalf of all readers, and only while a reader is connected. Each
+//! change is encoded once and shared. A reader that falls behind by more than
+//! [`MAX_LAGGING_CHANGES`] is disconnected. It then reconnects and resumes after its last event.
 
 #[cfg(test)]
 mod tests;
@@ -33,80 +33,84 @@ use super::{
 };
 use crate::service::{Registry, ServiceError};
 
-/// Most readers at once; more are answered with 503. An address may have 256 connections, and the nodes of this machine
-/// need some of them.
+/// The limit on concurrent readers; further ones are answered with 503. One IP address may have 256
+/// connections, and the nodes on this machine need some of them.
 const MAX_READERS: usize = 200;
-/// Changes that a reader may be behind: with one each second, twice the time after which a client that reads nothing is
-/// disconnected.
-const MAX_BEHIND: usize = 32;
-/// Events that a new reader receives: as many as the page shows. They take less than 512 KiB, once for all readers.
+/// How many changes a reader may fall behind. At one change per second, this is twice the time
+/// after which a client that reads nothing is disconnected.
+const MAX_LAGGING_CHANGES: usize = 32;
+/// How many events a new reader receives, which is as many as the dashboard shows. They take less
+/// than 512 KiB, and all readers share them.
 const MAX_EVENTS: usize = 500;
-/// Most changes of leader among them, so that they do not crowd out the others.
+/// The limit on leader changes among the retained events, so that they do not crowd out the others.
 const MAX_LEADER_EVENTS: usize = 50;
-/// Interval at which the status is read: heights and ages change without an event.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Time in which events are gathered, so that many at once cost one reading.
-const GATHERING: Duration = Duration::from_millis(100);
+/// How often the status is polled, because heights and ages change without an event.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+/// The wait after an event, so that a burst of events costs only one read of the registry.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// What readers share.
+/// The state that all readers of `GET /live` share.
 #[derive(Clone, Debug)]
 pub(crate) struct Live {
-    places: Arc<Semaphore>,
-    newest: Arc<Mutex<Newest>>,
+    reader_permits: Arc<Semaphore>,
+    snapshot: Arc<Mutex<EncodedSnapshot>>,
     changes: broadcast::Sender<Bytes>,
 }
 
-/// What a new reader receives first, encoded.
+/// The recent events and the current status, which a new reader receives first.
 #[derive(Debug, Default)]
-struct Newest {
+struct EncodedSnapshot {
+    /// The ID and the encoding of each event, oldest first.
     events: VecDeque<(u64, Bytes)>,
-    /// Numbers of the changes of leader among them.
-    leaders: VecDeque<u64>,
+    leader_event_ids: VecDeque<u64>,
     status: Bytes,
 }
 
-/// Encodes one server-sent event. JSON has no line breaks outside of strings, and escapes those in them.
-fn message(kind: &str, value: &impl Serialize) -> Bytes {
+/// Encodes one server-sent event. The value fits on one `data` line, because compact JSON has no
+/// line breaks outside of strings, and escapes those inside.
+fn encode_message(kind: &str, value: &impl Serialize) -> Bytes {
     let json =
         serde_json::to_string(value).expect("every field of status and events has a form in JSON");
     format!("event: {kind}\ndata: {json}\n\n").into()
 }
 
-impl Newest {
-    fn last_event(&self) -> u64 {
+impl EncodedSnapshot {
+    fn last_event_id(&self) -> u64 {
         self.events.back().map_or(0, |(id, _)| *id)
     }
 
-    /// Keeps an event for new readers.
-    fn keep(&mut self, event: &Event, text: Bytes) {
+    /// Retains an event for new readers, and evicts old events to stay within the limits.
+    fn push_event(&mut self, event: &Event, encoded: Bytes) {
         if event.kind == EventKind::Leader {
-            self.leaders.push_back(event.id);
+            self.leader_event_ids.push_back(event.id);
         }
-        if self.leaders.len() > MAX_LEADER_EVENTS {
-            let oldest = self.leaders.pop_front();
-            self.events.retain(|(id, _)| Some(*id) != oldest);
+        if self.leader_event_ids.len() > MAX_LEADER_EVENTS {
+            let evicted_id = self.leader_event_ids.pop_front();
+            self.events.retain(|(id, _)| Some(*id) != evicted_id);
         }
+
         if self.events.len() == MAX_EVENTS {
             self.events.pop_front();
         }
-        self.events.push_back((event.id, text));
+        self.events.push_back((event.id, encoded));
     }
 
-    /// Reads the registry. Returns what changed, encoded; empty if nothing did.
+    /// Updates the snapshot from the registry. Returns the encoded changes, which may be empty.
     async fn refresh(&mut self, registry: &Registry) -> Result<Vec<u8>, ServiceError> {
         let mut changes = Vec::new();
         loop {
-            let events = registry.events_after(self.last_event()).await?;
+            let events = registry.events_after(self.last_event_id()).await?;
             if events.is_empty() {
                 break;
             }
             for event in &events {
-                let text = message("event", event);
-                changes.extend_from_slice(&text);
-                self.keep(event, text);
+                let encoded = encode_message("event", event);
+                changes.extend_from_slice(&encoded);
+                self.push_event(event, encoded);
             }
         }
-        let status = message("status", &registry.status().await?);
+
+        let status = encode_message("status", &registry.status().await?);
         if status != self.status {
             changes.extend_from_slice(&status);
             self.status = status;
@@ -114,61 +118,75 @@ impl Newest {
         Ok(changes)
     }
 
-    /// Returns what a reader lacks that has all events up to `last`.
-    fn after(&self, last: u64) -> VecDeque<Bytes> {
-        // A number from the future is one of another registry.
-        let last = if last > self.last_event() { 0 } else { last };
-        let events = self.events.iter().filter(|(id, _)| *id > last);
-        let events = events.map(|(_, text)| text.clone());
-        events.chain([self.status.clone()]).collect()
+    /// Returns the events after `last_seen_id`, followed by the status.
+    fn messages_after(&self, last_seen_id: u64) -> VecDeque<Bytes> {
+        // An ID beyond the newest event comes from another registry, so the reader starts over.
+        let last_seen_id = if last_seen_id > self.last_event_id() {
+            0
+        } else {
+            last_seen_id
+        };
+
+        self.events
+            .iter()
+            .filter(|(id, _)| *id > last_seen_id)
+            .map(|(_, encoded)| encoded.clone())
+            .chain([self.status.clone()])
+            .collect()
     }
 }
 
 impl Live {
     pub(super) fn new() -> Self {
         Self {
-            places: Arc::new(Semaphore::new(MAX_READERS)),
-            newest: Arc::default(),
-            changes: broadcast::Sender::new(MAX_BEHIND),
+            reader_permits: Arc::new(Semaphore::new(MAX_READERS)),
+            snapshot: Arc::default(),
+            changes: broadcast::Sender::new(MAX_LAGGING_CHANGES),
         }
     }
 
-    /// Takes the place of a reader.
-    fn place(&self) -> Result<OwnedSemaphorePermit, RequestFault> {
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        place.map_err(|_| RequestFault::Busy)
+    /// Takes one of the [`MAX_READERS`] permits, without waiting.
+    fn admit_reader(&self) -> Result<OwnedSemaphorePermit, RequestFault> {
+        Arc::clone(&self.reader_permits)
+            .try_acquire_owned()
+            .map_err(|_| RequestFault::Busy)
     }
 
-    /// Returns what a new reader receives at once, and what changes from then on.
+    /// Returns the messages that a new reader receives at once, and a receiver of later changes.
     async fn subscribe(
         &self,
         registry: &Registry,
-        last: u64,
+        last_seen_id: u64,
     ) -> Result<(VecDeque<Bytes>, broadcast::Receiver<Bytes>), ServiceError> {
-        let mut newest = self.newest.lock().await;
+        let mut snapshot = self.snapshot.lock().await;
         if self.changes.receiver_count() == 0 {
-            // Nothing was read while nobody wanted it.
-            newest.refresh(registry).await?;
+            // The snapshot is stale, because `publish` does not refresh it without readers.
+            snapshot.refresh(registry).await?;
         }
-        Ok((newest.after(last), self.changes.subscribe()))
+        Ok((
+            snapshot.messages_after(last_seen_id),
+            self.changes.subscribe(),
+        ))
     }
 
-    /// Sends changes to the readers until the registry ends.
+    /// Sends changes to the readers until the registry shuts down.
     pub(crate) async fn publish(self, registry: Registry) {
         let mut newest_event = registry.newest_event();
         loop {
             tokio::select! {
                 biased;
                 () = registry.ending().cancelled() => return,
-                _ = newest_event.changed() => sleep(GATHERING).await,
-                () = sleep(INTERVAL) => {}
+                _ = newest_event.changed() => sleep(BATCH_DELAY).await,
+                () = sleep(STATUS_INTERVAL) => {}
             }
             if self.changes.receiver_count() == 0 {
                 continue;
             }
-            // Held until the changes are sent: a new reader misses none and receives none twice.
-            let mut newest = self.newest.lock().await;
-            match newest.refresh(&registry).await {
+
+            // Hold the lock until the changes are sent, so that a new reader neither misses a
+            // change nor receives it twice.
+            let mut snapshot = self.snapshot.lock().await;
+            match snapshot.refresh(&registry).await {
                 Ok(changes) if changes.is_empty() => {}
                 // An error means that the last reader has left.
                 Ok(changes) => drop(self.changes.send(changes.into())),
@@ -178,23 +196,26 @@ impl Live {
     }
 }
 
+/// The stream of one reader.
 struct LiveSubscription {
-    ready: VecDeque<Bytes>,
+    initial_messages: VecDeque<Bytes>,
     changes: broadcast::Receiver<Bytes>,
-    ending: CancellationToken,
-    _place: OwnedSemaphorePermit,
+    shutdown: CancellationToken,
+    _permit: OwnedSemaphorePermit,
     _busy: Option<Busy>,
 }
 
 impl LiveSubscription {
-    /// Returns what is sent next; `None` when the reader is too far behind, or the registry ends.
+    /// Returns the next chunk to send, or `None` if the reader is too far behind or the registry
+    /// shuts down.
     async fn next(&mut self) -> Option<Bytes> {
-        if let Some(text) = self.ready.pop_front() {
-            return Some(text);
+        if let Some(message) = self.initial_messages.pop_front() {
+            return Some(message);
         }
+
         tokio::select! {
             biased;
-            () = self.ending.cancelled() => None,
+            () = self.shutdown.cancelled() => None,
             change = self.changes.recv() => change.ok(),
             () = sleep(KEEP_ALIVE) => Some(Bytes::from_static(b":\n\n")),
         }
@@ -218,23 +239,25 @@ impl LiveSubscription {
 )]
 pub(super) async fn live(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
     call.may_read(&api)?;
-    let last = last_event_id(call.headers())?;
-    let place = api.live.place()?;
-    let (ready, changes) = api.live.subscribe(&api.registry, last).await?;
-    let reader = LiveSubscription {
-        ready,
+    let last_seen_id = last_event_id(call.headers())?;
+    let permit = api.live.admit_reader()?;
+
+    let (initial_messages, changes) = api.live.subscribe(&api.registry, last_seen_id).await?;
+    let subscription = LiveSubscription {
+        initial_messages,
         changes,
-        ending: api.registry.ending().clone(),
-        _place: place,
+        shutdown: api.registry.ending().clone(),
+        _permit: permit,
         _busy: call.streaming(),
     };
-    let texts = stream::unfold(reader, |mut reader| async move {
-        let text = reader.next().await?;
-        Some((Ok::<_, Infallible>(text), reader))
+    let chunks = stream::unfold(subscription, |mut subscription| async move {
+        let chunk = subscription.next().await?;
+        Some((Ok::<_, Infallible>(chunk), subscription))
     });
-    let about = [
+
+    let headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    Ok((about, Body::from_stream(texts)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }

@@ -1,4 +1,4 @@
-//! Calls of the operator about the maintenance of a zone.
+//! Operator endpoints that begin and end the maintenance of a zone.
 
 use axolotl_common::registry_api::{
     AcceptedChangeResponse, BeginMaintenance, EndMaintenance, Problem,

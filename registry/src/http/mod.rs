@@ -1,14 +1,15 @@
-//! The HTTP API: reads requests, authenticates callers, passes calls to [`crate::service::Registry`], and
-//! writes answers.
+//! The HTTP API: reads requests, authenticates callers, passes calls to
+//! [`crate::service::Registry`], and writes responses.
 //!
-//! Every error is a problem document (RFC 9457). The order of checks is: foreign host; foreign origin and admin token of an
-//! operator's call, before its body is read; size; foreign origin and content type of a node's call;
-//! signature; body; and only then the rules of the cluster.
+//! Every error is a problem document (RFC 9457). The checks run in this order: the host; the origin
+//! and admin token of an operator's call, before its body is read; the size; the origin and content
+//! type of a node's call; the signature; the body; and only then the rules of the cluster.
 //!
-//! A request takes a place only when it has arrived whole and its signature was verified. Known keys have
-//! places, connections and bytes of their own (`admission`, [`ConnectionLimits`]), and a connection starts no
-//! further request while its client leaves an answer unread ([`axolotl_service::http_server`]). So requests
-//! that never end, idle connections and clients that do not read cannot block heartbeats.
+//! A request takes a concurrency permit only after it has arrived completely and its signature is
+//! verified. Permits, connections and bytes are reserved for known keys (`admission`,
+//! [`ConnectionLimits`]), and a connection starts no further request while its client leaves a
+//! response unread ([`axolotl_service::http_server`]). So endless requests, idle connections and
+//! clients that do not read cannot block heartbeats.
 
 mod actor;
 mod admission;
@@ -73,12 +74,14 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of keep-alives on a silent stream.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// A connection that sends no complete request head within this time is closed: six heartbeats of the default
-/// interval, so that the connections of nodes stay open.
+/// A connection that sends no complete request head within this time is closed. This is six default
+/// heartbeat intervals, so that the connections of nodes stay open.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// A client that reads too little of an answer or a stream for this long is disconnected: three keep-alives.
+/// A client that reads too little of a response or stream for this long (three keep-alive
+/// intervals) is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Most connections: 128 nodes with a control stream, heartbeats and an answer under way need 384.
+/// The most open connections. 128 nodes need 384: one each for the control stream, heartbeats and
+/// an answer to a directive.
 const MAX_CONNECTIONS: usize = 1_024;
 /// Fewest connections, no matter how few files the process may open.
 const MIN_CONNECTIONS: usize = 16;
@@ -86,9 +89,10 @@ const MIN_CONNECTIONS: usize = 16;
 /// Answer to an operator whose request is accepted, and not completed yet.
 type Accepted = Result<(StatusCode, Json<AcceptedChangeResponse>), ApiError>;
 
-/// Returns the server of the API. At most half the files that this process may open are connections, since
-/// store and logs need the others. A quarter of the connections is reserved for known keys; an address, which
-/// the nodes of one machine share, may have a quarter for unknown callers.
+/// Returns the server of the API. Connections may use at most half of the process's file
+/// descriptors, since the store and logs need the rest. A quarter of the connections is reserved
+/// for known keys. Unknown callers at one IP address may also use a quarter, because the nodes of
+/// one machine share an address.
 pub fn server() -> HttpServer {
     let total = share_of_open_files(2, MIN_CONNECTIONS..=MAX_CONNECTIONS);
     HttpServer {
@@ -110,7 +114,7 @@ pub struct Api {
     pub(crate) admission: Admission,
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) live: Live,
-    /// What ends a node on request.
+    /// Stops a node on request.
     pub(crate) runtime: Arc<dyn Runtime>,
     /// Where the dashboard finds the gateway.
     pub(crate) gateway: GatewayAddress,

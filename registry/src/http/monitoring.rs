@@ -1,4 +1,4 @@
-//! What happened before now: samples and incidents.
+//! Endpoints for the recent past of the network: time series and incidents.
 
 use axolotl_common::registry_api::{
     IncidentsResponse, Problem, SampleTimeRange, TimeSeriesResponse,
@@ -48,17 +48,17 @@ pub(super) async fn samples(
         detail: rejection.body_text(),
     })?;
     let nodes: Option<Vec<_>> = query.nodes.map(|list| {
-        let labels = list.split(',');
-        labels
+        list.split(',')
             .filter_map(|label| label.trim().parse().ok())
             .collect()
     });
-    Ok(Json(
-        api.registry
-            .for_readers()
-            .with_core(move |core, at| core.views().samples(at, query.range, nodes.as_deref()))
-            .await?,
-    ))
+
+    let time_series = api
+        .registry
+        .for_readers()
+        .with_core(move |core, at| core.views().samples(at, query.range, nodes.as_deref()))
+        .await?;
+    Ok(Json(time_series))
 }
 
 /// Failures of validators, and how they were healed

@@ -1,4 +1,4 @@
-//! Calls of nodes: register, heartbeat, discover.
+//! Endpoints that nodes call to register, send heartbeats, discover peers and fetch the frontier.
 
 use axolotl_common::{
     NodeId,
@@ -104,13 +104,14 @@ pub(super) async fn heartbeat(
 ) -> Result<Json<HealthResponse>, ApiError> {
     call.mutating()?;
     let signed = call.signed(&api)?;
-    let beat = call.json()?;
-    Ok(Json(
-        api.registry
-            .of_node(&signed.key)
-            .call(move |core, at| core.nodes().heartbeat(at, signed, beat))
-            .await?,
-    ))
+    let heartbeat = call.json()?;
+
+    let answer = api
+        .registry
+        .of_node(&signed.key)
+        .call(move |core, at| core.nodes().heartbeat(at, signed, heartbeat))
+        .await?;
+    Ok(Json(answer))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -141,15 +142,17 @@ pub(super) async fn health(
     query: Result<axum::extract::Query<HealthQuery>, axum::extract::rejection::QueryRejection>,
     call: Call,
 ) -> Result<Json<HealthResponse>, ApiError> {
-    let query = query.map_err(|e| RequestFault::BadQuery {
-        detail: e.body_text(),
+    let query = query.map_err(|rejection| RequestFault::BadQuery {
+        detail: rejection.body_text(),
     })?;
+
     let signed = if call.claims_signature() {
         Some(call.signed(&api)?)
     } else {
         call.may_read(&api)?;
         None
     };
+
     let label = query.0.node_id;
     Ok(Json(api.registry.bare_heartbeat(signed, label).await?))
 }

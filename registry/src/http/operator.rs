@@ -1,4 +1,4 @@
-//! Calls of the operator, with the admin token.
+//! Operator endpoints, which require the admin token.
 
 use axolotl_common::{
     NodeId,
@@ -48,6 +48,7 @@ use crate::store::StoreCopy;
 pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepted {
     let request: ScaleRequest = call.json()?;
     let invalid = |field, fault| ApiError::from(CallRefusal::Invalid { field, fault });
+
     let answer = match (request.target_nodes, request.target_observers) {
         (Some(target), None) => {
             api.registry
@@ -61,33 +62,35 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
         }
         (None, None) => return Err(invalid("target_nodes", RequestFieldFault::Missing)),
         (Some(_), Some(_)) => {
-            let other = "target_nodes";
-            return Err(invalid(
-                "target_observers",
-                RequestFieldFault::ConflictsWith { other },
-            ));
+            let conflict = RequestFieldFault::ConflictsWith {
+                other: "target_nodes",
+            };
+            return Err(invalid("target_observers", conflict));
         }
     };
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-/// Returns the label or id in the path of a call.
+/// Returns the node label or token ID in the path of a request.
 pub(super) fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, RequestFault> {
-    id.map(|Path(id)| id).map_err(|e| RequestFault::BadLabel {
-        detail: e.body_text(),
-    })
+    id.map(|Path(id)| id)
+        .map_err(|rejection| RequestFault::BadLabel {
+            detail: rejection.body_text(),
+        })
 }
 
-async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: DepartureKind) -> Accepted {
+/// Drains or deletes a node on behalf of the operator.
+async fn request_departure(
+    api: Api,
+    id: Result<Path<NodeId>, PathRejection>,
+    kind: DepartureKind,
+) -> Accepted {
     let id = in_path(id)?;
-    Ok((
-        StatusCode::ACCEPTED,
-        Json(
-            api.registry
-                .call(move |core, at| core.admin().leave(at, &id, how))
-                .await?,
-        ),
-    ))
+    let answer = api
+        .registry
+        .call(move |core, at| core.admin().leave(at, &id, kind))
+        .await?;
+    Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
 /// Drain a node: remove it from the validator set, then stop it; its data is kept
@@ -111,15 +114,18 @@ pub(super) async fn drain(
     call: ReportCall,
 ) -> Accepted {
     let ReportCall::Node(call) = call else {
-        return leave(api, id, DepartureKind::Drain).await;
+        return request_departure(api, id, DepartureKind::Drain).await;
     };
-    let (signed, id) = (call.signed(&api)?, in_path(id)?);
-    let decided = api
+
+    // The caller is a node that asks to drain itself.
+    let signed = call.signed(&api)?;
+    let id = in_path(id)?;
+    let answer = api
         .registry
         .of_node(&signed.key)
         .call(move |core, at| core.nodes().leave(at, signed, &id))
         .await?;
-    Ok((StatusCode::ACCEPTED, Json(decided)))
+    Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
 /// Drain a node, then remove it with its data
@@ -140,7 +146,7 @@ pub(super) async fn delete(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    leave(api, id, DepartureKind::Delete).await
+    request_departure(api, id, DepartureKind::Delete).await
 }
 
 /// Start a stopped node with its data
@@ -193,17 +199,18 @@ pub(super) async fn kill(
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-async fn decide(
+/// Grants or revokes a node's right to become a validator.
+async fn set_seat_approval(
     api: Api,
     id: Result<Path<NodeId>, PathRejection>,
-    standing: SeatApproval,
+    approval: SeatApproval,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
     let id = in_path(id)?;
-    Ok(Json(
-        api.registry
-            .call(move |core, at| core.admin().set_standing(at, &id, standing))
-            .await?,
-    ))
+    let answer = api
+        .registry
+        .call(move |core, at| core.admin().set_standing(at, &id, approval))
+        .await?;
+    Ok(Json(answer))
 }
 
 /// Approve a node: it may become a validator
@@ -223,7 +230,7 @@ pub(super) async fn approve(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
-    decide(api, id, SeatApproval::Approved).await
+    set_seat_approval(api, id, SeatApproval::Approved).await
 }
 
 /// Revoke a node's right to become a validator
@@ -244,7 +251,7 @@ pub(super) async fn revoke(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
-    decide(api, id, SeatApproval::Revoked).await
+    set_seat_approval(api, id, SeatApproval::Revoked).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -277,9 +284,10 @@ pub(super) async fn prune(
     _call: OperatorCall,
 ) -> Accepted {
     let id = in_path(id)?;
-    let query = query.map_err(|e| RequestFault::BadQuery {
-        detail: e.body_text(),
+    let query = query.map_err(|rejection| RequestFault::BadQuery {
+        detail: rejection.body_text(),
     })?;
+
     let answer = api
         .registry
         .call(move |core, at| core.admin().prune(at, &id, query.force))

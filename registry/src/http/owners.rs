@@ -1,4 +1,4 @@
-//! Calls about the owners of the seats.
+//! Endpoints for owners, the organisations that decide which nodes may take their validator seats.
 
 use axolotl_common::registry_api::{
     AcceptedChangeResponse, EndorsementRequest, Notice, OwnerChange, Problem,
@@ -46,9 +46,10 @@ pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accep
 pub(super) async fn endorse(State(api): State<Api>, call: Call) -> Result<Json<Notice>, ApiError> {
     call.mutating()?;
     let request = call.json()?;
-    Ok(Json(
-        api.registry
-            .call(move |core, at| core.governance().endorse(at, request))
-            .await?,
-    ))
+
+    let notice = api
+        .registry
+        .call(move |core, at| core.governance().endorse(at, request))
+        .await?;
+    Ok(Json(notice))
 }

@@ -1,4 +1,4 @@
-//! Calls of the operator about the parameters of the chain.
+//! Operator endpoints that change the parameters of the chain.
 
 use axolotl_common::{
     params::ParamsRequest,

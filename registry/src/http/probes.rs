@@ -32,7 +32,8 @@ pub(super) async fn healthz() -> &'static str {
     )
 )]
 pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiError> {
-    // Takes no place: readers who fill them all must not get the registry taken out of its service.
+    // This probe takes no request permit. Otherwise readers that use up all permits would make the
+    // probe fail, and the registry would be taken out of service.
     let obstacles = api.registry.unready().await?;
     if obstacles.is_empty() {
         Ok("ok\n")
@@ -58,6 +59,7 @@ pub(super) async fn metrics(
         .registry
         .with_core(|core, _| core.views().newest_backups())
         .await?;
+
     let text = api.registry.metrics().text(&status, &backups);
     Ok(([(header::CONTENT_TYPE, OPEN_METRICS)], text))
 }

@@ -1,7 +1,8 @@
-//! Who may read what the registry knows.
+//! Access control for requests that only read.
 //!
-//! By default that is anybody who reaches the port. With `READ_TOKEN_FILE` a reader shows that token or an admin
-//! token; registered nodes sign their calls instead. Probes and the OpenAPI document stay open.
+//! By default, anybody who reaches the port may read. With `READ_TOKEN_FILE`, a reader must present
+//! that token or an admin token; registered nodes sign their requests instead. Probes and the
+//! OpenAPI document stay open.
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,12 +19,13 @@ use super::{
 };
 use crate::service::KeyStanding;
 
-/// A call that reads, from a caller who may: without a body, with its place.
+/// Extracts an authorised read request, which has no body, and holds its concurrency permit.
 pub(super) struct ReadCall {
-    _place: RequestPermit,
+    _permit: RequestPermit,
 }
 
-/// The node key that opened a read, and the standing that it needs for it. The layer that ends streams asks for them.
+/// The node key that signed a read request, and the standing (level of trust) that the request
+/// needs. The middleware uses both to end a streamed response when the key loses that standing.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadingKey(Arc<OnceLock<(PublicKey, KeyStanding)>>);
 
@@ -38,11 +40,13 @@ impl ReadingKey {
 /// # Errors
 /// When the call has no credential, or one that is limited to other routes.
 pub(super) fn may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
-    let (registry, headers) = (&api.registry, &parts.headers);
-    let is_open = registry
+    let registry = &api.registry;
+    let headers = &parts.headers;
+
+    let passes_read_token_check = registry
         .read_token()
         .is_none_or(|token| token.is_shown(headers));
-    if is_open || socket_peer(&parts.extensions).is_some() {
+    if passes_read_token_check || socket_peer(&parts.extensions).is_some() {
         return Ok(());
     }
 
@@ -55,24 +59,29 @@ pub(super) fn may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
     Err(RequestFault::ReadToken.into())
 }
 
-/// Reading changes nothing, so a call that is replayed within the time of its signature does no harm.
+/// Checks that the node that signed a request may read.
+///
+/// Replays are not detected. A read changes nothing, so replaying it while its signature is still
+/// valid does no harm.
 fn node_may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
     let key = verify(parts, b"", api)?.key;
-    let standing = api.registry.standing_of(&key);
-    let standing = standing.ok_or(RequestFault::ReadToken)?;
+    let standing = api
+        .registry
+        .standing_of(&key)
+        .ok_or(RequestFault::ReadToken)?;
 
-    let needed = if is_for_joining(parts) {
+    let required_standing = if is_for_joining(parts) {
         KeyStanding::Registered
     } else {
         KeyStanding::Trusted
     };
-    if standing < needed {
+    if standing < required_standing {
         return Err(RequestFault::NodeUnapproved.into());
     }
 
-    if let Some(reading) = parts.extensions.get::<ReadingKey>() {
-        // One request has one signer.
-        let _ = reading.0.set((key, needed));
+    if let Some(reading_key) = parts.extensions.get::<ReadingKey>() {
+        // A request has only one signer, so a value that is already set names the same key.
+        let _ = reading_key.0.set((key, required_standing));
     }
     Ok(())
 }
@@ -83,7 +92,7 @@ impl FromRequestParts<Api> for ReadCall {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         may_read(parts, api)?;
         Ok(Self {
-            _place: RequestPermit::from_request_parts(parts, api).await?,
+            _permit: RequestPermit::from_request_parts(parts, api).await?,
         })
     }
 }

@@ -1,12 +1,12 @@
-//! The routes that a limited credential opens.
+//! The routes that each limited credential may call.
 //!
-//! Each is listed whole, never by a prefix, so a new route is in no list until somebody adds it.
+//! Routes are listed in full, never by prefix, so a new route is denied until it is added here.
 
 use axolotl_service::rpc_access::AdminScope;
 use axum::http::request::Parts;
 
-/// What `axolotl backup` calls, with or without `--follow`. The registry's backup is encrypted
-/// with a password that the caller cannot choose.
+/// The routes that `axolotl backup` calls, with or without `--follow`. The registry's backup is
+/// encrypted with a password that the caller cannot choose.
 const ARCHIVE_ROUTES: &[&str] = &[
     "GET /status",
     "GET /genesis",
@@ -26,7 +26,7 @@ const ARCHIVE_ROUTES: &[&str] = &[
 
 const AUDIT_ROUTES: &[&str] = &["GET /events"];
 
-/// What a node reads before anybody has approved it.
+/// The routes that a node reads in order to join, before it is approved.
 const JOINING_ROUTES: &[&str] = &[
     "GET /genesis",
     "GET /genesis/summary",
@@ -42,8 +42,9 @@ pub(super) fn is_route(request: &Parts, route: &str) -> bool {
 
     let mut segments = request.uri.path().split('/');
     let has_all_segments = pattern.split('/').all(|expected| {
-        let found = segments.next();
-        found.is_some_and(|found| found == expected || expected == "{id}")
+        segments
+            .next()
+            .is_some_and(|actual| actual == expected || expected == "{id}")
     });
     request.method == method && has_all_segments && segments.next().is_none()
 }
@@ -61,7 +62,7 @@ pub(super) fn scope_allows(scope: AdminScope, request: &Parts) -> bool {
     is_any_of(request, routes)
 }
 
-/// Returns whether a node that nobody has approved may make a request that reads.
+/// Returns whether a read request is open to nodes that are not approved yet.
 pub(super) fn is_for_joining(request: &Parts) -> bool {
     is_any_of(request, JOINING_ROUTES)
 }

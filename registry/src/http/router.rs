@@ -1,4 +1,4 @@
-//! The routes.
+//! The routing table of the registry's HTTP API.
 
 use std::future::ready;
 
@@ -27,7 +27,8 @@ use super::{
     owners, params, probes, status, targets, upgrades,
 };
 
-fn table() -> OpenApiRouter<Api> {
+/// Returns the routes that appear in the OpenAPI document.
+fn documented_routes() -> OpenApiRouter<Api> {
     OpenApiRouter::with_openapi(crate::openapi::head())
         .routes(routes!(nodes::register))
         .routes(routes!(nodes::frontier))
@@ -100,16 +101,18 @@ fn table() -> OpenApiRouter<Api> {
 
 /// Returns the OpenAPI document of all calls.
 pub fn document() -> OpenApi {
-    crate::openapi::complete(table().into_openapi())
+    crate::openapi::complete(documented_routes().into_openapi())
 }
 
 /// Returns the router of the service.
 pub fn router(api: Api) -> Router {
-    let (router, document) = table().split_for_parts();
+    let (router, document) = documented_routes().split_for_parts();
+
+    // Serialise the document only once, because anybody may request it at any rate.
     let document = crate::openapi::complete(document);
-    // Written once: anybody may ask for it, as often as they like.
     let document = Bytes::from(document.to_json().expect("the document has a form in JSON"));
     let document = ([(header::CONTENT_TYPE, "application/json")], document);
+
     router
         .route("/openapi.json", get(async move |_: RequestPermit| document))
         .route("/docs", get(dashboard::reference))
@@ -125,7 +128,8 @@ pub fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-/// Returns the [`router`] for callers who are operators by the way on which they call: their requests get the admin token here.
+/// Wraps a [`router`] for the control socket. Every caller on that socket counts as an operator, so
+/// the wrapper adds the admin token to each request.
 pub fn operators_router(admin_token: &TokenFile, router: Router) -> Router {
     let tokens = admin_token.clone();
     router.layer(middleware::map_request(move |mut request: Request| {
@@ -134,6 +138,7 @@ pub fn operators_router(admin_token: &TokenFile, router: Router) -> Router {
                 .headers_mut()
                 .insert(header::AUTHORIZATION, token.header());
         }
+
         let uid = socket_peer(request.extensions()).and_then(|peer| peer.uid);
         request.extensions_mut().insert(OnControlSocket { uid });
         ready(request)
@@ -146,6 +151,7 @@ async fn not_found(uri: Uri) -> ApiError {
 }
 
 async fn wrong_method(method: Method, uri: Uri) -> ApiError {
-    let (path, method) = (uri.path().to_owned(), method.to_string());
+    let path = uri.path().to_owned();
+    let method = method.to_string();
     RequestFault::Method { path, method }.into()
 }

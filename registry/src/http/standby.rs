@@ -1,7 +1,10 @@
-//! The routes of a standby replica: its own probes and metrics, and everything else from the active replica.
+//! The routes of a standby replica, which serves its own probes and metrics, and forwards every
+//! other request to the active replica.
 //!
-//! The standby adds no authority: the active replica checks signatures and tokens as if it had been called directly. Only
-//! for a caller on its control socket, who could read its key files anyway, it adds the admin token and vouches for the socket.
+//! Forwarding adds no authority: the active replica checks signatures and tokens as if it had been
+//! called directly. The exception is a caller on the standby's control socket, who could read the
+//! standby's key files anyway. For that caller, the standby adds the admin token and vouches that
+//! the request came through the socket.
 
 use std::time::Duration;
 
@@ -36,11 +39,11 @@ use crate::replica::{Leadership, metrics::ReplicaMetrics};
 const FORWARDED: HeaderName = HeaderName::from_static("axolotl-forwarded");
 /// Carries the replicas' secret, on a request that came through a standby's control socket.
 pub(super) const ON_SOCKET: HeaderName = HeaderName::from_static("axolotl-control-socket");
-/// Carries the user on that socket; counts only beside [`ON_SOCKET`].
+/// Carries the user ID of the caller on the control socket. Valid only together with [`ON_SOCKET`].
 pub(super) const SOCKET_UID: HeaderName = HeaderName::from_static("axolotl-control-uid");
 /// Names the client of a forwarded request, for the audit trail.
 pub(super) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// Headers about one connection (RFC 9110, section 7.6.1).
+/// Headers that apply to a single connection, and are not forwarded (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
     header::EXPECT,
@@ -49,23 +52,23 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     header::TRANSFER_ENCODING,
     header::UPGRADE,
 ];
-/// Timeout for the head of the response: a little more than the active replica takes to give up by itself.
+/// The timeout for the response headers, a little longer than the active replica's own timeout.
 const FORWARD_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// What the routes share.
+/// The state that the routes of a standby share.
 #[derive(Clone)]
 pub struct Forwarder {
     /// Calls the active replica.
     pub http: reqwest::Client,
-    /// Who is active.
+    /// Which replica is active.
     pub leadership: watch::Receiver<Leadership>,
-    /// What the [lookout](crate::replica::lookout) has found.
+    /// The halt of the chain that the [lookout](crate::replica::lookout) has detected, if any.
     pub halt: watch::Receiver<Option<ChainHalt>>,
     /// The standby's own metrics.
     pub metrics: ReplicaMetrics,
-    /// Also lets a caller read the metrics.
+    /// The admin token, which is accepted for the metrics in place of the read token.
     pub admin_token: TokenFile,
-    /// What readers of the metrics must show, if anything.
+    /// The token that readers of the metrics must present, if one is configured.
     pub read_token: Option<TokenFile>,
     /// See [`crate::replica::secret`].
     pub secret: BearerToken,
@@ -84,7 +87,7 @@ pub fn router(forwarder: Forwarder) -> Router {
 }
 
 /// Returns the URL of the active replica.
-fn active(
+fn active_replica_url(
     leadership: &Leadership,
     halt: &watch::Receiver<Option<ChainHalt>>,
 ) -> Result<Url, RequestFault> {
@@ -100,7 +103,7 @@ fn active(
 }
 
 async fn readyz(State(forwarder): State<Forwarder>) -> Result<&'static str, ApiError> {
-    active(&forwarder.leadership.borrow(), &forwarder.halt)?;
+    active_replica_url(&forwarder.leadership.borrow(), &forwarder.halt)?;
     Ok("ok\n")
 }
 
@@ -109,63 +112,75 @@ async fn metrics(
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, ApiError> {
     let read_token = forwarder.read_token.as_ref();
-    if !read_token.is_none_or(|token| token.is_shown(&headers))
-        && !forwarder.admin_token.is_shown(&headers)
-    {
+    let may_read = read_token.is_none_or(|token| token.is_shown(&headers))
+        || forwarder.admin_token.is_shown(&headers);
+    if !may_read {
         return Err(RequestFault::ReadToken.into());
     }
-    let kind = [(header::CONTENT_TYPE, probes::OPEN_METRICS)];
+
+    let content_type = [(header::CONTENT_TYPE, probes::OPEN_METRICS)];
     let is_halted = forwarder.halt.borrow().is_some();
-    Ok((kind, forwarder.metrics.text(is_halted)))
+    Ok((content_type, forwarder.metrics.text(is_halted)))
 }
 
-fn end_to_end(mut headers: HeaderMap) -> HeaderMap {
+fn without_hop_by_hop(mut headers: HeaderMap) -> HeaderMap {
     for name in HOP_BY_HOP {
         headers.remove(name);
     }
     headers
 }
 
+/// Forwards a request to the active replica, and streams the response back.
 async fn forward(
     State(forwarder): State<Forwarder>,
-    Extension(bodies): Extension<BodyBudget>,
+    Extension(body_budget): Extension<BodyBudget>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     let connection = parts.extensions.get::<Connection>();
-    // Read here, so that a slow client holds no connection to the active replica.
-    let most = match parts.uri.path().starts_with("/history/answers/") {
-        true => MAX_HISTORY_ANSWER_BYTES,
-        false => MAX_ANSWER_BYTES,
+
+    // Read the whole body first, so that a slow client holds no connection to the active replica.
+    let max_body_bytes = if parts.uri.path().starts_with("/history/answers/") {
+        MAX_HISTORY_ANSWER_BYTES
+    } else {
+        MAX_ANSWER_BYTES
     };
-    let body = read_body(body, most, &bodies, connection).await?;
+    let body = read_body(body, max_body_bytes, &body_budget, connection).await?;
+
     let mut leadership = forwarder.leadership;
-    let url = active(&leadership.borrow_and_update(), &forwarder.halt)?;
+    let url = active_replica_url(&leadership.borrow_and_update(), &forwarder.halt)?;
     if parts.headers.contains_key(FORWARDED) {
         let cause = "the replica that this one forwards to is a standby too".to_owned();
         return Err(RequestFault::NoActiveRegistry { cause }.into());
     }
+
     let mut target = url.clone();
     target.set_path(parts.uri.path());
     target.set_query(parts.uri.query());
-    let mut headers = end_to_end(parts.headers);
+
+    let mut headers = without_hop_by_hop(parts.headers);
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
     headers.remove(SOCKET_UID);
     let client = connection.map(|connection| connection.address().to_string());
     if let Some(client) = client.and_then(|client| HeaderValue::try_from(client).ok()) {
         headers.append(FORWARDED_FOR, client);
     }
-    // With the secret, an eavesdropper could ask for a backup of the authority key.
+
+    // Send the replicas' secret only over TLS or loopback. With the secret, an eavesdropper could
+    // request a backup of the authority key.
     if let Some(caller) = parts.extensions.get::<OnControlSocket>()
         && (url.scheme() == "https" || is_loopback(url.as_str()))
     {
         headers.insert(ON_SOCKET, forwarder.secret.header());
         headers.extend(caller.uid.map(|uid| (SOCKET_UID, HeaderValue::from(uid))));
     }
+
     let is_heartbeat = parts.method == Method::POST && parts.uri.path() == "/health";
-    let is_of_node = is_heartbeat || parts.uri.path() == "/control";
-    let request = forwarder.http.request(parts.method, target);
-    let sending = request
+    let is_node_call = is_heartbeat || parts.uri.path() == "/control";
+
+    let sending = forwarder
+        .http
+        .request(parts.method, target)
         .headers(headers)
         .body(Bytes::from_owner(body))
         .send();
@@ -185,20 +200,29 @@ async fn forward(
         }
         _ => return Err(RequestFault::ActiveRegistryLost.into()),
     };
-    // These two succeed only with the signature of a registered node.
-    if let Some(connection) = connection.filter(|_| is_of_node && response.status().is_success()) {
+
+    // Heartbeats and `/control` succeed only with the signature of a registered node.
+    let is_from_registered_node = is_node_call && response.status().is_success();
+    if is_from_registered_node && let Some(connection) = connection {
         connection.trust();
     }
-    let (status, headers) = (response.status(), end_to_end(response.headers().clone()));
-    // A stream from a paused replica would stay silent. An error, unlike an end, does not pass for a complete body.
+
+    let status = response.status();
+    let headers = without_hop_by_hop(response.headers().clone());
+
+    // Abort the body on a failover, because a stream from a paused replica would stay silent. Use
+    // an error: after a normal end, the client would take the truncated body for a complete one.
     let failover = stream::once(async move {
-        // The active replica bounds the streams, so the connection is not evicted as idle.
+        // Keep the connection from being evicted as idle. The active replica bounds the streams.
         let _busy = busy;
         let _ = leadership.changed().await;
         Some(Err(axum::Error::new(RequestFault::ActiveRegistryLost)))
     });
-    let chunks = response.bytes_stream();
-    let chunks = chunks.map(|chunk| Some(chunk.map_err(axum::Error::new)));
+
+    // A `None` item marks the end of the body, so that the merged stream ends without a failover.
+    let chunks = response
+        .bytes_stream()
+        .map(|chunk| Some(chunk.map_err(axum::Error::new)));
     let chunks = stream::select(chunks.chain(stream::iter([None])), failover)
         .scan((), |(), chunk| std::future::ready(chunk));
     Ok((status, headers, Body::from_stream(chunks)).into_response())

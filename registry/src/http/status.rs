@@ -1,4 +1,4 @@
-//! Views of the state: status, membership.
+//! Endpoints for the status of the network and for its epoch records.
 
 use axolotl_common::registry_api::{MembershipResponse, NodeList, Problem, StatusResponse};
 use axolotl_pages::etag;
@@ -29,23 +29,32 @@ pub(super) async fn status(
     _reader: ReadCall,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    // Read first: a change during the call must not be missed.
+    // Read the revision before the status, so that a change in between is not missed.
     let revision = api.registry.revision();
     let status = api.registry.status().await?;
+
     let vary = (header::VARY, PREFER_HEADER);
     if !prefers_minimal(&headers) {
         return Ok(([vary], Json(status)).into_response());
     }
-    let list = NodeList::from(status);
-    let text = serde_json::to_string(&list).expect("its keys are strings");
-    let tag = etag::of(&text);
-    let about = [vary, (header::ETAG, tag.as_str())];
-    Ok(if etag::is_cached(&headers, &tag) {
-        unchanged::stream(&api.registry, &headers, list, revision)
-            .unwrap_or_else(|| (StatusCode::NOT_MODIFIED, about).into_response())
+
+    let node_list = NodeList::from(status);
+    let json = serde_json::to_string(&node_list).expect("its keys are strings");
+    let tag = etag::of(&json);
+    let cache_headers = [vary, (header::ETAG, tag.as_str())];
+
+    let response = if etag::is_cached(&headers, &tag) {
+        unchanged::stream(&api.registry, &headers, node_list, revision)
+            .unwrap_or_else(|| (StatusCode::NOT_MODIFIED, cache_headers).into_response())
     } else {
-        (about, [(header::CONTENT_TYPE, "application/json")], text).into_response()
-    })
+        (
+            cache_headers,
+            [(header::CONTENT_TYPE, "application/json")],
+            json,
+        )
+            .into_response()
+    };
+    Ok(response)
 }
 
 /// Every epoch record, newest first, signed

@@ -1,5 +1,5 @@
-//! `GET /metrics/targets`: where the metrics of the nodes are, for Prometheus' service discovery over HTTP. Nodes that are
-//! replaced are scraped without anybody changing a configuration.
+//! `GET /metrics/targets`: the nodes' metrics addresses, for Prometheus' HTTP service discovery.
+//! Replacement nodes are thus scraped without a change of configuration.
 
 use axolotl_common::registry_api::{NodeState, NodeStatus, Problem};
 use axum::{Json, extract::State};
@@ -23,15 +23,18 @@ pub(super) struct TargetLabels {
     node: String,
 }
 
-fn target(node: &NodeStatus) -> Option<ScrapeTarget> {
-    // A failed node is no target: its end is known, and `up` would count it for ever.
+/// Returns the scrape target of a node, or `None` if the node should not be scraped.
+fn scrape_target(node: &NodeStatus) -> Option<ScrapeTarget> {
+    // These nodes are known to be down, and Prometheus' `up` metric would report them forever.
     if matches!(node.state, NodeState::Stopped | NodeState::Failed) {
         return None;
     }
-    // Prometheus sends the read token to each target.
+
+    // Prometheus sends the read token to each target, so an unapproved node would learn the token.
     if !node.is_approved_for_seat {
         return None;
     }
+
     let address = node.http_url.strip_prefix("http://")?;
     Some(ScrapeTarget {
         targets: vec![address.trim_end_matches('/').to_owned()],
@@ -54,5 +57,7 @@ pub(super) async fn targets(
     _reader: ReadCall,
 ) -> Result<Json<Vec<ScrapeTarget>>, ApiError> {
     let status = api.registry.status().await?;
-    Ok(Json(status.nodes.values().filter_map(target).collect()))
+    Ok(Json(
+        status.nodes.values().filter_map(scrape_target).collect(),
+    ))
 }

@@ -1,5 +1,5 @@
-//! A stream of empty lines that lasts while the list of nodes is unchanged, so that a gateway need not poll. Each poll builds the
-//! whole status.
+//! A stream of empty lines that lasts while the list of nodes is unchanged. It saves a gateway from
+//! polling, which is expensive because each poll builds the whole status.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -18,43 +18,51 @@ use tokio::{
 use crate::service::Registry;
 
 const CONTENT_TYPE: &str = "application/x-ndjson";
-/// Interval between lines; a gateway waits 500 ms for one.
+/// The interval between lines. A gateway waits 500 ms for each line.
 const LINE_INTERVAL: Duration = Duration::from_millis(400);
-/// Lines of one stream, about a minute.
+/// The length of one stream, which is about a minute.
 const MAX_LINES: u32 = 150;
-/// The list is compared at least with every so many lines, so that a registry whose core hangs falls silent.
+/// The node list is compared at least once per this many lines, even if the revision is the same.
+/// The stream therefore falls silent if the registry's core hangs.
 const LINES_PER_CHECK: u32 = 12;
-/// Most streams of this process, each of which may wait for the core. Further gateways poll.
+/// The limit on streams in this process, each of which may wait for the core. Further gateways
+/// poll.
 const MAX_STREAMS: usize = 32;
 
-static PLACES: Semaphore = Semaphore::const_new(MAX_STREAMS);
+static STREAM_PERMITS: Semaphore = Semaphore::const_new(MAX_STREAMS);
 
-struct Unchanged {
+/// The state of one stream.
+struct NodeListWatch {
     registry: Registry,
-    list: NodeList,
-    /// The revision at which the list was last compared.
-    revision: u64,
-    lines: u32,
-    _place: SemaphorePermit<'static>,
+    /// The list that the client has.
+    node_list: NodeList,
+    last_compared_revision: u64,
+    line_count: u32,
+    _permit: SemaphorePermit<'static>,
 }
 
-impl Unchanged {
-    /// Waits until the next line is due; `None` ends the stream.
-    async fn wait(&mut self) -> Option<()> {
+impl NodeListWatch {
+    /// Waits until the next line is due. Returns `None` to end the stream.
+    async fn wait_for_next_line(&mut self) -> Option<()> {
         sleep(LINE_INTERVAL).await;
-        self.lines += 1;
+        self.line_count += 1;
+
         let revision = self.registry.revision();
-        if revision != self.revision || self.lines.is_multiple_of(LINES_PER_CHECK) {
-            self.revision = revision;
-            if NodeList::from(self.registry.status().await.ok()?) != self.list {
+        let may_have_changed = revision != self.last_compared_revision;
+        let is_check_due = self.line_count.is_multiple_of(LINES_PER_CHECK);
+        if may_have_changed || is_check_due {
+            self.last_compared_revision = revision;
+            if NodeList::from(self.registry.status().await.ok()?) != self.node_list {
                 return None;
             }
         }
-        (self.lines < MAX_LINES).then_some(())
+
+        (self.line_count < MAX_LINES).then_some(())
     }
 }
 
-/// Returns the stream for a list as of `revision`, if the client accepts one and there is a place.
+/// Returns the stream for a node list as of `revision`, or `None` if the client accepts no stream
+/// or [`MAX_STREAMS`] are already open.
 pub(super) fn stream(
     registry: &Registry,
     headers: &HeaderMap,
@@ -64,22 +72,27 @@ pub(super) fn stream(
     if headers.get(header::ACCEPT)? != CONTENT_TYPE {
         return None;
     }
-    let unchanged = Unchanged {
+
+    let watch = NodeListWatch {
         registry: registry.clone(),
-        list,
-        revision,
-        lines: 0,
-        _place: PLACES.try_acquire().ok()?,
+        node_list: list,
+        last_compared_revision: revision,
+        line_count: 0,
+        _permit: STREAM_PERMITS.try_acquire().ok()?,
     };
-    let later = stream::unfold(unchanged, |mut unchanged| async move {
-        Some((unchanged.wait().await?, unchanged))
+
+    // The first line is sent at once.
+    let later_lines = stream::unfold(watch, |mut watch| async move {
+        Some((watch.wait_for_next_line().await?, watch))
     });
-    let lines = stream::iter([()]).chain(later);
-    let lines = lines.take_until(registry.ending().clone().cancelled_owned());
-    let about = [
+    let lines = stream::iter([()])
+        .chain(later_lines)
+        .take_until(registry.ending().clone().cancelled_owned());
+
+    let response_headers = [
         (header::CONTENT_TYPE, CONTENT_TYPE),
         (header::CACHE_CONTROL, "no-store"),
     ];
     let body = Body::from_stream(lines.map(|()| Ok::<_, Infallible>("\n")));
-    Some((about, body).into_response())
+    Some((response_headers, body).into_response())
 }

@@ -1,4 +1,4 @@
-//! Calls of the operator about upgrades.
+//! Operator endpoints that start, pause, resume and abort a rolling upgrade.
 
 use axolotl_common::registry_api::{AcceptedChangeResponse, Problem, UpgradeRequest};
 use axolotl_registry_core::features::upgrades::types::UpgradeChange;
@@ -21,10 +21,14 @@ use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
 )]
 pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accepted {
     let request: UpgradeRequest = call.json()?;
-    let found = api.runtime.find_release(&request.release).await;
-    let release = found.map_err(|error| RequestFault::NoRelease {
-        detail: error.to_string(),
-    })?;
+    let release = api
+        .runtime
+        .find_release(&request.release)
+        .await
+        .map_err(|error| RequestFault::NoRelease {
+            detail: error.to_string(),
+        })?;
+
     let answer = api
         .registry
         .call(move |core, at| core.admin().upgrade(at, &request, release))
@@ -32,7 +36,7 @@ pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accep
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-async fn change(api: Api, change: UpgradeChange) -> Accepted {
+async fn change_upgrade(api: Api, change: UpgradeChange) -> Accepted {
     let answer = api
         .registry
         .call(move |core, at| core.admin().change_upgrade(at, change))
@@ -50,7 +54,7 @@ async fn change(api: Api, change: UpgradeChange) -> Accepted {
     )
 )]
 pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change(api, UpgradeChange::Pause).await
+    change_upgrade(api, UpgradeChange::Pause).await
 }
 
 /// Resume a paused upgrade
@@ -63,7 +67,7 @@ pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accept
     )
 )]
 pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change(api, UpgradeChange::Resume).await
+    change_upgrade(api, UpgradeChange::Resume).await
 }
 
 /// Abort the upgrade, and roll upgraded nodes back one at a time
@@ -76,5 +80,5 @@ pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accep
     )
 )]
 pub(super) async fn abort(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change(api, UpgradeChange::Abort).await
+    change_upgrade(api, UpgradeChange::Abort).await
 }

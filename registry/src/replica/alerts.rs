@@ -1,4 +1,5 @@
-//! The alerts that a replica sends while no registry is active: etcd cannot be used, and blocks have stopped.
+//! The two alerts that a replica sends while no replica is active: that etcd is unavailable, and
+//! that the chain has halted.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +16,9 @@ use crate::{
     metrics::Metrics,
 };
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until it is dropped.
+/// Watches for both conditions and sends their alerts, until the future is dropped.
 pub async fn run(
     settings: AlertSettings,
     leadership: watch::Receiver<Leadership>,
@@ -31,32 +32,36 @@ pub async fn run(
             return;
         }
     };
+
     let (queue, alerts) = mpsc::channel(1);
     let started = Instant::now();
     let watching = async {
         loop {
-            let condition = match &*leadership.borrow() {
+            let store_fault = match &*leadership.borrow() {
                 Leadership::Unknown(cause) => Some(ChainFault::StoreUnavailable {
                     cause: cause.to_string(),
                 }),
                 _ => None,
             };
-            let halted = halt.borrow().clone().map(ChainFault::Halted);
+            let halt_fault = halt.borrow().clone().map(ChainFault::Halted);
+
             let alerts = book.follow(
                 started.elapsed(),
-                halted.iter().chain(&condition).map(raise),
+                halt_fault.iter().chain(&store_fault).map(raise),
             );
             for alert in alerts {
-                // The sender outlives this loop.
+                // This cannot fail, because `sender` receives from the queue while this loop runs.
                 let _ = queue.send(alert).await;
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
         }
     };
-    // The counters of deliveries belong to a term; failures are logged.
-    let uncounted = Metrics::new();
+
+    // Delivery counters are exported only during a term as the active replica, so these metrics are
+    // discarded. Failed deliveries are still logged.
+    let discarded_metrics = Metrics::new();
     tokio::select! {
-        () = sender.run(alerts, &uncounted) => {}
+        () = sender.run(alerts, &discarded_metrics) => {}
         () = watching => {}
     }
 }

@@ -1,9 +1,10 @@
-//! Who is active: each replica keeps an etcd lease, and the one whose lease holds the leader key is.
+//! Election of the active replica. Each replica keeps an etcd lease, and the replica whose lease
+//! holds the leader key is active.
 //!
 //! | key under the prefix | value, deleted with its lease |
 //! |---|---|
 //! | `leader` | the [`Announcement`] of the active replica |
-//! | `replicas/LEASE` | that of each replica |
+//! | `replicas/LEASE` | the [`Announcement`] of each replica |
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::{
 
 pub(crate) const LEADER: &str = "leader";
 const REPLICAS: &str = "replicas/";
-/// How long a silent replica stays active. etcd starts it again after electing a leader of its own, so losing both takes about
-/// twice as long.
+/// How long a silent replica stays active. etcd restarts this period after electing its own leader,
+/// so a failover takes about twice as long if the active replica and etcd's leader are both lost.
 pub const LEASE_TTL: Duration = Duration::from_secs(4);
 /// Interval at which a replica renews its lease and reads the leader key.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -45,18 +46,18 @@ pub struct Announcement {
 pub struct Member {
     /// The lease that holds its key.
     pub lease: LeaseId,
-    /// When its key was created.
+    /// The etcd revision at which the replica's key was created.
     pub since: Revision,
     /// What it published.
     pub announcement: Announcement,
 }
 
 impl From<&KeyValue> for Member {
-    fn from(found: &KeyValue) -> Self {
+    fn from(entry: &KeyValue) -> Self {
         Self {
-            lease: found.lease,
-            since: found.created,
-            announcement: serde_json::from_slice(&found.value).unwrap_or_default(),
+            lease: entry.lease,
+            since: entry.created,
+            announcement: serde_json::from_slice(&entry.value).unwrap_or_default(),
         }
     }
 }
@@ -89,7 +90,7 @@ impl Roster {
     }
 }
 
-/// One lease of a replica.
+/// A replica's participation in the election, which lasts as long as one etcd lease.
 #[derive(Clone, Debug)]
 pub struct Candidacy {
     etcd: Etcd,
@@ -98,27 +99,31 @@ pub struct Candidacy {
 }
 
 impl Candidacy {
-    /// Gets a lease, and lists the replica under it.
+    /// Obtains a lease, and publishes the replica's announcement under that lease.
     pub async fn announce(etcd: &Etcd, own: &Announcement) -> Result<Self, EtcdError> {
         let candidacy = Self {
             etcd: etcd.clone(),
             lease: etcd.grant(LEASE_TTL).await?,
             announcement: serde_json::to_vec(own).expect("strings are always JSON"),
         };
+
         let transaction = Transaction {
-            success: vec![candidacy.put(format!("{REPLICAS}{:x}", candidacy.lease))],
+            success: vec![candidacy.put_announcement(format!("{REPLICAS}{:x}", candidacy.lease))],
             ..Transaction::default()
         };
         etcd.transact(&transaction).await?;
         Ok(candidacy)
     }
 
-    fn put(&self, key: String) -> Op {
-        let (value, lease) = (self.announcement.clone(), self.lease);
-        Op::Put { key, value, lease }
+    fn put_announcement(&self, key: String) -> Op {
+        Op::Put {
+            key,
+            value: self.announcement.clone(),
+            lease: self.lease,
+        }
     }
 
-    /// Returns its lease.
+    /// Returns the ID of the lease.
     pub fn lease(&self) -> LeaseId {
         self.lease
     }
@@ -128,19 +133,23 @@ impl Candidacy {
         self.etcd.keep_alive(self.lease).await
     }
 
-    /// Takes the leader key if it is free. Returns the revision at which the term began, if the key is this candidacy's.
+    /// Takes the leader key if it is free. If this candidacy holds the key, returns the revision at
+    /// which its term as the active replica began.
     pub async fn campaign(&self) -> Result<Option<Revision>, EtcdError> {
         let transaction = Transaction {
             compare: vec![Compare::CreatedAt(LEADER, 0)],
-            success: vec![self.put(LEADER.to_owned()), Op::get(LEADER)],
+            success: vec![self.put_announcement(LEADER.to_owned()), Op::get(LEADER)],
             failure: vec![Op::get(LEADER)],
         };
-        let found = self.etcd.transact(&transaction).await?.found.concat();
-        let own = found.iter().find(|leader| leader.lease == self.lease);
-        Ok(own.map(|leader| leader.created))
+        let leader_entries = self.etcd.transact(&transaction).await?.found.concat();
+
+        let own_entry = leader_entries
+            .iter()
+            .find(|entry| entry.lease == self.lease);
+        Ok(own_entry.map(|entry| entry.created))
     }
 
-    /// Ends the lease, and with it any term.
+    /// Revokes the lease, which also frees the leader key if this candidacy holds it.
     pub async fn resign(self) {
         if let Err(error) = self.etcd.revoke(self.lease).await {
             tracing::debug!(%error, "the lease was not revoked; it expires by itself");

@@ -1,4 +1,6 @@
-//! Asks the nodes whether blocks have stopped while no replica is active: machines that cost etcd its quorum often hold validators.
+//! Detects a halt of the chain while no replica is active, by asking the nodes directly.
+//!
+//! The two often coincide, because machines whose loss costs etcd its quorum often run validators.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -22,7 +24,7 @@ use tokio::{
 
 use super::Leadership;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the active replica is asked for the nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,11 +48,11 @@ struct KnownNode {
 
 impl KnownNodes {
     fn of(status: StatusResponse) -> Self {
-        let trusted = status
+        let trusted_nodes = status
             .nodes
             .into_values()
             .filter(|node| node.is_approved_for_seat || node.role == Role::Validator);
-        let nodes = trusted.map(|node| KnownNode {
+        let nodes = trusted_nodes.map(|node| KnownNode {
             label: node.id,
             peer_id: node.peer_id,
             url: node.http_url,
@@ -63,39 +65,45 @@ impl KnownNodes {
         }
     }
 
-    /// Returns the remedy, by the peers that one node reaches. `own` is this replica, whose machine is not off.
-    fn remedy(&self, witness: &NodeSelfStatus, own: &Url) -> HaltRemedy {
-        let reached = Vec::from_iter(
-            witness
-                .reachable_peers
-                .iter()
-                .chain([&witness.public_key])
-                .map(|key| key.peer_id()),
-        );
-        let (up, down): (Vec<_>, Vec<_>) = self
+    /// Returns the remedy for a halt, judged by the peers that the node `reporter` can reach.
+    /// `own_url` is the URL of this replica.
+    fn remedy(&self, reporter: &NodeSelfStatus, own_url: &Url) -> HaltRemedy {
+        let reachable_peer_ids: Vec<_> = reporter
+            .reachable_peers
+            .iter()
+            .chain([&reporter.public_key])
+            .map(|key| key.peer_id())
+            .collect();
+        let (reachable, unreachable): (Vec<_>, Vec<_>) = self
             .nodes
             .iter()
-            .partition(|node| reached.contains(&node.peer_id));
-        let is_here = |node: &&&KnownNode| {
+            .partition(|node| reachable_peer_ids.contains(&node.peer_id));
+
+        // A zone counts as down if none of its nodes is reachable, unless the zone includes this
+        // replica's machine, which is evidently running.
+        let is_on_this_machine = |node: &&&KnownNode| {
             node.url
                 .parse::<Url>()
-                .is_ok_and(|url| url.host() == own.host())
+                .is_ok_and(|url| url.host() == own_url.host())
         };
-        let is_off = |zone: &Zone| {
-            up.iter()
-                .chain(down.iter().filter(is_here))
+        let is_zone_down = |zone: &Zone| {
+            reachable
+                .iter()
+                .chain(unreachable.iter().filter(is_on_this_machine))
                 .all(|node| node.zone.as_ref() != Some(zone))
         };
-        let silent = down
+
+        let silent_validators = unreachable
             .iter()
             .filter(|node| node.is_validator)
-            .map(|node| (node.label.clone(), node.zone.clone().filter(is_off)));
-        let running = up.iter().filter(|node| node.is_validator).count();
-        HaltRemedy::for_silent(silent.collect(), self.quorum.saturating_sub(running))
+            .map(|node| (node.label.clone(), node.zone.clone().filter(is_zone_down)));
+        let running_validators = reachable.iter().filter(|node| node.is_validator).count();
+        let missing_for_quorum = self.quorum.saturating_sub(running_validators);
+        HaltRemedy::for_silent(silent_validators.collect(), missing_for_quorum)
     }
 }
 
-/// A replica's watch on the chain.
+/// The task by which a replica detects a halt of the chain while etcd is unavailable.
 pub struct Lookout {
     /// Calls replicas and nodes.
     pub http: reqwest::Client,
@@ -103,49 +111,54 @@ pub struct Lookout {
     pub own: Url,
     /// The read token, if there is one.
     pub token: Option<TokenFile>,
-    /// Caches the nodes, for a replica that returns alone after a power cut.
+    /// The file that caches the list of nodes, for a replica that restarts alone after a power cut.
     pub cache: PathBuf,
-    /// Who is active.
+    /// Which replica is active.
     pub leadership: watch::Receiver<Leadership>,
     /// A halt that was found without an active replica, until blocks resume.
     pub halt: watch::Sender<Option<ChainHalt>>,
 }
 
 impl Lookout {
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped. Keeps the list of nodes current while a replica is active,
+    /// and polls those nodes while etcd is unavailable.
     pub async fn run(self) {
         let cached = fs::read(&self.cache).await.unwrap_or_default();
-        let (mut known, mut due): (KnownNodes, _) = (
-            serde_json::from_slice(&cached).unwrap_or_default(),
-            Instant::now(),
-        );
+        let mut known_nodes: KnownNodes = serde_json::from_slice(&cached).unwrap_or_default();
+        let mut next_refresh_at = Instant::now();
+
         loop {
-            sleep(INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
+
             let leadership = self.leadership.borrow().clone();
-            let active = match leadership {
+            let active_url = match leadership {
                 Leadership::Own => self.own.clone(),
                 Leadership::Other(url, _) => url,
                 Leadership::Vacant => continue,
                 Leadership::Unknown(_) => {
-                    self.ask_nodes(&known).await;
+                    self.ask_nodes(&known_nodes).await;
                     continue;
                 }
             };
-            if Instant::now() >= due
-                && let Some(status) = self.status::<StatusResponse>(&active, true).await
+
+            if Instant::now() >= next_refresh_at
+                && let Some(status) = self.fetch_status::<StatusResponse>(&active_url, true).await
             {
-                due = Instant::now() + REFRESH_INTERVAL;
+                next_refresh_at = Instant::now() + REFRESH_INTERVAL;
+
+                // Clear the halt once the chain has moved on.
                 self.halt.send_modify(|halt| {
                     halt.take_if(|halt| {
                         status.consensus_possible && status.height != halt.last_block_height
                     });
                 });
-                let listed = KnownNodes::of(status);
-                if listed != known {
-                    known = listed;
-                    let text =
-                        serde_json::to_vec(&known).expect("strings and numbers are always JSON");
-                    if let Err(error) = fs::write(&self.cache, text).await {
+
+                let listed_nodes = KnownNodes::of(status);
+                if listed_nodes != known_nodes {
+                    known_nodes = listed_nodes;
+                    let json = serde_json::to_vec(&known_nodes)
+                        .expect("strings and numbers are always JSON");
+                    if let Err(error) = fs::write(&self.cache, json).await {
                         tracing::warn!(%error, "cannot write {}", self.cache.display());
                     }
                 }
@@ -153,37 +166,42 @@ impl Lookout {
         }
     }
 
-    async fn ask_nodes(&self, known: &KnownNodes) {
-        let answers = join_all(known.nodes.iter().map(|node| self.ask_node(node))).await;
-        let newest = answers
+    /// Polls all nodes, and updates the halt from the node that is furthest ahead.
+    async fn ask_nodes(&self, known_nodes: &KnownNodes) {
+        let answers = join_all(known_nodes.nodes.iter().map(|node| self.ask_node(node))).await;
+        let furthest_ahead = answers
             .into_iter()
             .flatten()
             .max_by_key(|status| (status.epoch, status.height, status.chain_halt.is_some()));
-        let Some(witness) = newest else {
+        let Some(reporter) = furthest_ahead else {
             return;
         };
+
         self.halt
-            .send_modify(|halt| match witness.chain_halt.clone() {
-                Some(found) => {
+            .send_modify(|halt| match reporter.chain_halt.clone() {
+                Some(reported_halt) => {
                     *halt = Some(ChainHalt {
-                        advice: Some(Notice::from(&known.remedy(&witness, &self.own))),
-                        ..*found
+                        advice: Some(Notice::from(&known_nodes.remedy(&reporter, &self.own))),
+                        ..*reported_halt
                     });
                 }
-                // A node that has just restarted does not know yet.
-                None => drop(halt.take_if(|halt| witness.height > halt.last_block_height)),
+                // A node that has just restarted has not noticed the halt yet, so only a higher
+                // block clears the halt.
+                None => drop(halt.take_if(|halt| reporter.height > halt.last_block_height)),
             });
     }
 
+    /// Returns a node's status, or `None` if there is no answer or another node answers at its URL.
     async fn ask_node(&self, node: &KnownNode) -> Option<NodeSelfStatus> {
         let url = Url::parse(&node.url).ok()?;
-        // Nodes serve their status without TLS, so the token stays on this machine.
+
+        // Nodes serve their status without TLS, so send the token only to nodes on this machine.
         let is_local = url.host() == self.own.host() || is_loopback(&node.url);
-        let status: NodeSelfStatus = self.status(&url, is_local).await?;
+        let status: NodeSelfStatus = self.fetch_status(&url, is_local).await?;
         (status.peer_id == node.peer_id).then_some(status)
     }
 
-    async fn status<T: DeserializeOwned>(&self, server: &Url, with_token: bool) -> Option<T> {
+    async fn fetch_status<T: DeserializeOwned>(&self, server: &Url, with_token: bool) -> Option<T> {
         let mut request = self
             .http
             .get(server.join("status").ok()?)
@@ -196,6 +214,7 @@ impl Lookout {
         {
             request = request.bearer_auth(token.reveal());
         }
+
         let body = read_body(request.send().await.ok()?, MAX_STATUS_BYTES)
             .await
             .ok()?;

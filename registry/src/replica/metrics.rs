@@ -1,4 +1,4 @@
-//! The metrics of a replica, which it serves in either role.
+//! The metrics of a replica, which it serves both as the active replica and as a standby.
 
 use std::sync::atomic::AtomicU64;
 
@@ -7,7 +7,7 @@ use prometheus_client::{encoding::text, metrics::gauge::Gauge, registry::Registr
 
 use super::Leadership;
 
-/// Clones share the values.
+/// The gauges of a replica's role and of its access to etcd. Clones share the values.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaMetrics {
     active: Gauge<u64, AtomicU64>,
@@ -30,7 +30,7 @@ impl ReplicaMetrics {
         );
     }
 
-    /// Follows a change of the active replica.
+    /// Updates the gauges after a change of leadership.
     pub fn set(&self, leadership: &Leadership) {
         self.active.set((*leadership == Leadership::Own).into());
         let is_available = !matches!(leadership, Leadership::Unknown(_));
@@ -39,11 +39,15 @@ impl ReplicaMetrics {
 
     /// Returns these metrics alone, in Prometheus' text format.
     pub fn text(&self, is_halted: bool) -> String {
-        let (mut registry, mut out) = (Registry::default(), String::new());
-        let (mut catalog, halted) = (Catalog::new(&mut registry), Gauge::default());
+        let mut registry = Registry::default();
+        let mut catalog = Catalog::new(&mut registry);
         self.declare(&mut catalog);
+
+        let halted = Gauge::default();
         halted.set(is_halted.into());
         declare_halted(&mut catalog, halted);
+
+        let mut out = String::new();
         text::encode(&mut out, &registry).expect("writing to a String does not fail");
         out
     }

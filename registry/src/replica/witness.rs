@@ -1,4 +1,6 @@
-//! A replica's [`StoreRollbackWitness`], in its data directory and so outside etcd and etcd's snapshots.
+//! The file of a replica's [`StoreRollbackWitness`]: its record of what it last saw in etcd.
+//!
+//! The file is in the replica's data directory, so restoring an etcd snapshot does not revert it.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -40,7 +42,7 @@ pub enum WitnessError {
     InUse(PathBuf),
 }
 
-/// Returns the file of the witness. It exists in the data directory of a registry whose store is in etcd.
+/// Returns the path of the witness file, which exists if the registry's store is in etcd.
 pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("store_witness.json")
 }
@@ -52,9 +54,9 @@ pub struct WitnessFile(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     path: PathBuf,
-    /// With the position that the file holds, once this process has written it.
+    /// The witness, and the store position in the file once this process has written the file.
     witness: Mutex<(StoreRollbackWitness, Option<StorePosition>)>,
-    _lock: File,
+    _data_dir_lock: File,
 }
 
 impl WitnessFile {
@@ -65,11 +67,13 @@ impl WitnessFile {
             path: path.clone(),
             source,
         };
+
         let lock = File::open(data_dir).map_err(unreadable)?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => WitnessError::InUse(data_dir.to_owned()),
             TryLockError::Error(source) => unreadable(source),
         })?;
+
         let witness = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| unreadable(error.into()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -77,23 +81,33 @@ impl WitnessFile {
             }
             Err(error) => return Err(unreadable(error)),
         };
+
         Ok(Self(Arc::new(Inner {
             path,
             witness: Mutex::new((witness, None)),
-            _lock: lock,
+            _data_dir_lock: lock,
         })))
     }
 
-    /// Checks a position of the store that was requested at `asked_ms`, and records it durably.
-    pub fn observe(&self, position: StorePosition, asked_ms: u64) -> Result<(), WitnessError> {
+    /// Checks the store's position for a rollback, and records the position durably.
+    /// `requested_at_ms` is the wall-clock time at which the position was requested from etcd.
+    pub fn observe(
+        &self,
+        position: StorePosition,
+        requested_at_ms: u64,
+    ) -> Result<(), WitnessError> {
         let mut state = self.0.witness.lock();
-        let (mut witness, written) = *state;
-        witness.observe(position, asked_ms..wall_ms())?;
-        // An older time in the file only makes a restarted replica more cautious.
-        if written != Some(position) || witness.trusts_lease() != state.0.trusts_lease() {
+        let (mut witness, written_position) = *state;
+        witness.observe(position, requested_at_ms..wall_ms())?;
+
+        // Skip the write if only the time has changed. An older time in the file merely makes a
+        // restarted replica more cautious.
+        let has_position_changed = written_position != Some(position);
+        if has_position_changed || witness.trusts_lease() != state.0.trusts_lease() {
             let text = serde_json::to_vec(&witness).expect("numbers are always JSON");
             replace(&self.0.path, 0o644, &text)?;
         }
+
         *state = (witness, Some(position));
         Ok(())
     }

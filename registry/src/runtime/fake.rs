@@ -17,12 +17,12 @@ struct Inner {
     running: BTreeMap<NodeId, Instance>,
     ended: BTreeMap<NodeId, (Instance, InstanceExit)>,
     history: Vec<String>,
-    fail_spawns: usize,
+    remaining_spawn_failures: usize,
     next_pid: u32,
 }
 
-/// Simulates instances. Clones share them, so that a clone given to a second registry represents the machine
-/// that outlives the first.
+/// Simulates the instances on one machine. Clones share the instances, so a test can give a clone
+/// to a second registry to model a machine that outlives the first registry.
 #[derive(Clone, Debug)]
 pub struct FakeRuntime {
     inner: Arc<Mutex<Inner>>,
@@ -38,7 +38,7 @@ impl FakeRuntime {
         }
     }
 
-    /// Returns the same machine, whose ends are reported to another listener.
+    /// Returns a handle to the same machine that reports exits through another channel.
     pub fn heard_by(&self, changes: mpsc::Sender<RuntimeChange>) -> Self {
         Self {
             inner: self.inner.clone(),
@@ -46,9 +46,9 @@ impl FakeRuntime {
         }
     }
 
-    /// Makes the next spawns fail.
+    /// Makes the next `count` spawns fail.
     pub fn fail_spawns(&self, count: usize) {
-        self.inner.lock().fail_spawns = count;
+        self.inner.lock().remaining_spawn_failures = count;
     }
 
     /// Returns the nodes that run now.
@@ -61,19 +61,21 @@ impl FakeRuntime {
         self.inner.lock().history.clone()
     }
 
-    /// Ends an instance.
+    /// Makes a node's instance exit, and reports the exit.
     pub async fn end(&self, node: &NodeId, exit: InstanceExit) {
         let ended = self.inner.lock().running.remove(node);
         if let Some(instance) = ended {
-            let (node, token) = (instance.node.clone(), instance.runtime_handle.clone());
-            let trace = (instance, exit.clone());
-            self.inner.lock().ended.insert(node.clone(), trace);
-            // A receiver that is gone was killed together with its registry.
+            let node = instance.node.clone();
+            let runtime_handle = instance.runtime_handle.clone();
+            let ended_instance = (instance, exit.clone());
+            self.inner.lock().ended.insert(node.clone(), ended_instance);
+
+            // The send fails only if the receiver was dropped together with its registry.
             let _ = self
                 .changes
                 .send(RuntimeChange::Ended {
                     node,
-                    runtime_handle: token,
+                    runtime_handle,
                     exit,
                 })
                 .await;
@@ -96,14 +98,16 @@ impl Runtime for FakeRuntime {
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         let mut inner = self.inner.lock();
         inner.history.push(format!("spawn {}", spec.node));
-        if inner.fail_spawns > 0 {
-            inner.fail_spawns -= 1;
+
+        if inner.remaining_spawn_failures > 0 {
+            inner.remaining_spawn_failures -= 1;
             let error = Attempt::Start(spec.node.clone()).failed(RuntimeFault::Injected);
             return ready(Err(error)).boxed();
         }
         if let Some(running) = inner.running.get(&spec.node) {
             return ready(Ok(running.clone())).boxed();
         }
+
         inner.next_pid += 1;
         let instance = Instance {
             node: spec.node.clone(),

@@ -1,5 +1,5 @@
-//! The marker in the environment of a process by which a registry finds the processes that it started
-//! (`/proc/<pid>/environ`, proc(5)).
+//! The environment variable by which a registry finds the processes that it started. It is read
+//! from `/proc/<pid>/environ`; see proc(5).
 
 use std::{
     ffi::{OsStr, OsString},
@@ -9,7 +9,7 @@ use std::{
 use axolotl_service::proc_fs::running;
 use procfs::process::{Process, all_processes};
 
-/// Variable with the store, the node and the start to which a process belongs.
+/// The variable that names the store, the node and the spawn attempt to which a process belongs.
 pub(super) const MARKER: &str = "AXOLOTL_INSTANCE";
 /// Variable with the digest of the settings that a process was started with.
 pub(super) const DIGEST: &str = "AXOLOTL_SETTINGS_DIGEST";
@@ -20,24 +20,24 @@ pub(super) fn digest_of(pid: u32) -> Option<OsString> {
     process.environ().ok()?.remove(OsStr::new(DIGEST))
 }
 
-/// The value of [`MARKER`]: `<store>/<node>/<generation>`.
+/// The value of [`MARKER`]: `<store>/<node>/<spawn attempt>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) store: String,
     pub(super) node: axolotl_common::NodeId,
-    pub(super) generation: u64,
+    pub(super) spawn_attempt: u64,
 }
 
 impl std::fmt::Display for Marker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}/{}", self.store, self.node, self.generation)
+        write!(f, "{}/{}/{}", self.store, self.node, self.spawn_attempt)
     }
 }
 
 impl Marker {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
-        let (store, node, generation, None) =
+        let (store, node, spawn_attempt, None) =
             (parts.next()?, parts.next()?, parts.next()?, parts.next())
         else {
             return None;
@@ -45,13 +45,14 @@ impl Marker {
         Some(Self {
             store: store.to_owned(),
             node: node.parse().ok()?,
-            generation: generation.parse().ok()?,
+            spawn_attempt: spawn_attempt.parse().ok()?,
         })
     }
 }
 
-/// Returns pid, start time and marker of every running process with a marker of this store that leads its process
-/// group (its own children inherit the marker, but not the lead).
+/// Returns the pid, start time and marker of every running node process of this store.
+///
+/// Only leaders of a process group count, because a node's own children inherit its marker.
 ///
 /// # Errors
 /// When `/proc` cannot be listed.
@@ -60,13 +61,15 @@ pub(super) fn find(store: &str) -> io::Result<Vec<(u32, u64, Marker)>> {
     let mut found: Vec<_> = processes
         .filter_map(|process| {
             let process = process.ok()?;
-            // Unreadable: the process belongs to another user, or has ended meanwhile.
+            // The environment is unreadable if the process belongs to another user or has exited.
             let environ = process.environ().ok()?;
             let marker = Marker::parse(environ.get(OsStr::new(MARKER))?.to_str()?)?;
             let pid = u32::try_from(process.pid()).ok()?;
             let stat = running(pid)?;
-            let ours = marker.store == store && stat.pgrp == process.pid();
-            ours.then_some((pid, stat.starttime, marker))
+
+            let is_own_store = marker.store == store;
+            let is_group_leader = stat.pgrp == process.pid();
+            (is_own_store && is_group_leader).then_some((pid, stat.starttime, marker))
         })
         .collect();
     found.sort_by_key(|(pid, ..)| *pid);
@@ -78,11 +81,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markers_read_what_they_print() {
+    fn markers_round_trip_and_malformed_ones_are_rejected() {
         let marker = Marker {
             store: "ab12".into(),
             node: "node3".parse().unwrap(),
-            generation: 7,
+            spawn_attempt: 7,
         };
         assert_eq!(Marker::parse(&marker.to_string()), Some(marker));
         for bad in ["", "a/b", "a/node1/x/y", "a/node1/x"] {

@@ -1,4 +1,4 @@
-//! Runtimes: what starts and stops nodes. Those for Docker and Kubernetes are packages of their own.
+//! Runtimes, which start and stop nodes. The Docker and Kubernetes runtimes are separate packages.
 
 mod fake;
 mod marker;

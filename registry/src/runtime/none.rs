@@ -1,4 +1,4 @@
-//! No runtime: nodes are started by others, the registry only watches.
+//! The runtime for `RUNTIME=none`: the operator starts the nodes, and the registry only watches.
 
 use axolotl_common::NodeId;
 use futures::future::{BoxFuture, FutureExt, ready};

@@ -1,5 +1,7 @@
-//! Ports of local nodes: the first free one, starting from the node's place; kept in the node's directory and
-//! tried first at the next start.
+//! Chooses the ports of local nodes.
+//!
+//! A node gets the first free port at or above an offset that follows from its number. The ports
+//! are saved in the node's directory, and tried first at its next start.
 
 use std::{
     collections::BTreeSet,
@@ -11,10 +13,10 @@ use std::{
 use axolotl_service::free_port;
 use serde::{Deserialize, Serialize};
 
-/// Most ports that are tried.
+/// How many ports above a node's preferred port are tried.
 const MAX_TRIES: u16 = 1_000;
-/// Node numbers wrap at this many, so that the ports of replaced nodes are used again.
-const WINDOW: u64 = 400;
+/// Port offsets wrap around after this many nodes, so that the ports of replaced nodes are reused.
+const OFFSET_WINDOW: u64 = 400;
 
 /// Ports of the node with number 1; node k tries `base + (k - 1) % 400` first. With a base
 /// of 0 the system chooses.
@@ -46,7 +48,7 @@ impl Ports {
         serde_json::from_slice(&fs::read(file).ok()?).ok()
     }
 
-    /// Chooses ports for node `number`, without those in `taken`.
+    /// Chooses ports for node `number`. Prefers its `kept` ports, and avoids the ports in `taken`.
     ///
     /// # Errors
     /// When no port is free.
@@ -59,26 +61,29 @@ impl Ports {
     ) -> io::Result<Self> {
         let mut taken = taken.clone();
         let mut first_free = |kept: Option<u16>, base: u16| {
-            // Not the kept port: copies of one home may start at the same moment.
+            // When the system chooses, ignore the kept port. Copies of one chain's directory have
+            // the same kept ports, and may start at the same moment.
             if base == 0 {
                 return free_port::reserve(host);
             }
 
-            let from = base.saturating_add((number.saturating_sub(1) % WINDOW) as u16);
+            let offset = (number.saturating_sub(1) % OFFSET_WINDOW) as u16;
+            let from = base.saturating_add(offset);
             let candidates = (from..=from.saturating_add(MAX_TRIES)).chain(base..from);
             let port = kept
                 .into_iter()
                 .chain(candidates)
-                .find(|port| !taken.contains(port) && TcpListener::bind((host, *port)).is_ok());
-            let port = port.ok_or_else(|| {
-                io::Error::new(
-                    io::ErrorKind::AddrInUse,
-                    format!("no free port from {from} on"),
-                )
-            })?;
+                .find(|port| !taken.contains(port) && TcpListener::bind((host, *port)).is_ok())
+                .ok_or_else(|| {
+                    io::Error::new(
+                        io::ErrorKind::AddrInUse,
+                        format!("no free port from {from} on"),
+                    )
+                })?;
             taken.insert(port);
             Ok::<_, io::Error>(port)
         };
+
         Ok(Self {
             p2p: first_free(kept.map(|kept| kept.p2p), bases.p2p)?,
             http: first_free(kept.map(|kept| kept.http), bases.http)?,

@@ -1,12 +1,12 @@
 //! Nodes as child processes of the registry.
 //!
 //! Each child has its own process group, writes its log to a file, and carries a marker
-//! (`<store>/<node>/<generation>`) in its environment. It outlives the registry, whose next process finds it
-//! by the marker. From then on the child is identified by pid and start time.
+//! (`<store>/<node>/<spawn attempt>`) in its environment. A child outlives the registry, and the
+//! restarted registry finds it by the marker. From then on, pid and start time identify the child.
 //!
 //! ```text
 //! <nodes>/node3/data       the node's own data directory, kept for a while after the node is removed;
-//!                          `stopped` in it: it ended on purpose
+//!                          holds the file `stopped` if the node exited on purpose
 //!               join_token its token
 //!               ports.json its ports
 //!               adopted    the marker of a process that this registry did not start
@@ -66,9 +66,9 @@ use crate::authority::write_token;
 
 pub use self::limits::ProcessLimits;
 
-/// Timeout of a node's end after SIGTERM.
+/// How long a node may take to exit after SIGTERM.
 const TERM_TIMEOUT: Duration = Duration::from_secs(8);
-/// Timeout of a process's end after SIGKILL.
+/// How long a process may take to exit after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node leaves this file in its data directory when it ends on purpose.
 const STOPPED_MARKER: &str = "stopped";
@@ -77,7 +77,7 @@ const ADOPTED_FILE: &str = "adopted";
 /// Directory of the runtime's own files; no node can have this label.
 const OWN_DIR: &str = ".runtime";
 
-/// Settings of children.
+/// The settings with which nodes are started as child processes.
 #[derive(Clone, Debug)]
 pub struct ProcessOptions {
     /// The node's program.
@@ -88,7 +88,7 @@ pub struct ProcessOptions {
     pub store_id: String,
     /// Address on which children listen, and which they advertise.
     pub host: IpAddr,
-    /// First ports.
+    /// The ports from which the children's ports are counted.
     pub ports: PortBases,
     /// URL at which children reach this registry.
     pub registry_url: String,
@@ -96,14 +96,16 @@ pub struct ProcessOptions {
     pub tokens: TokenDerivationKey,
     /// Limits of each child.
     pub limits: ProcessLimits,
-    /// Further environment of children.
+    /// Additional environment variables of the children.
     pub environment: Vec<(String, String)>,
-    /// Files that their settings name. Children read them in place.
+    /// The files that the children's settings name. Children read them in place.
     pub files: Vec<NodeFile>,
 }
 
 impl ProcessOptions {
-    /// Returns the digest of the children's settings. Unlike containers, children see each edit of their token files.
+    /// Returns the digest of the children's settings.
+    ///
+    /// Token files count as reloaded because children, unlike containers, see each edit of them.
     fn digest(&self) -> String {
         let mut files = self.files.clone();
         for file in &mut files {
@@ -114,12 +116,13 @@ impl ProcessOptions {
     }
 }
 
-/// A running process that this process of the registry watches.
+/// A running node process whose exit the registry is waiting to report.
 #[derive(Clone, Debug)]
 struct Watched {
     instance: Instance,
-    gone: CancellationToken,
-    /// Cancelled when it is ended for using too much memory.
+    /// Cancelled once the exit of the process has been reported.
+    exit_reported: CancellationToken,
+    /// Cancelled when the process is killed for using too much memory.
     starved: CancellationToken,
 }
 
@@ -127,18 +130,18 @@ impl Watched {
     fn new(instance: Instance) -> Self {
         Self {
             instance,
-            gone: CancellationToken::new(),
+            exit_reported: CancellationToken::new(),
             starved: CancellationToken::new(),
         }
     }
 }
 
-/// Returns a name that identifies one process for ever.
-fn token(pid: u32, start_time: u64) -> String {
+/// Returns a handle that identifies one process even after its pid has been reused.
+fn runtime_handle(pid: u32, start_time: u64) -> String {
     format!("{pid}/{start_time}")
 }
 
-/// Returns the start time in a [`token`].
+/// Returns the start time in an instance's [`runtime_handle`].
 fn start_time_of(instance: &Instance) -> u64 {
     let (_, start_time) = instance.runtime_handle.split_once('/').unwrap_or_default();
     start_time.parse().unwrap_or(0)
@@ -157,7 +160,7 @@ struct Inner {
 #[derive(Clone)]
 pub struct ProcessRuntime(Arc<Inner>);
 
-fn describe(status: ExitStatus) -> InstanceExit {
+fn classify_exit(status: ExitStatus) -> InstanceExit {
     match (status.code(), status.signal()) {
         (Some(0), _) => InstanceExit::Clean,
         (Some(status), _) => InstanceExit::Crash(crash_of(status)),
@@ -167,7 +170,8 @@ fn describe(status: ExitStatus) -> InstanceExit {
 }
 
 impl ProcessRuntime {
-    /// Returns a runtime that reports ends through `changes`. Must be called inside a tokio runtime.
+    /// Returns a runtime that reports exits through `changes`. Must be called inside a tokio
+    /// runtime.
     pub fn new(options: ProcessOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
         let runtime = Self(Arc::new(Inner {
             releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
@@ -181,12 +185,12 @@ impl ProcessRuntime {
         runtime
     }
 
-    fn home(&self, node: &NodeId) -> PathBuf {
+    fn node_dir(&self, node: &NodeId) -> PathBuf {
         self.0.options.nodes_dir.join(node.as_str())
     }
 
     /// Runs file operations that may take long off the async threads.
-    fn blocking<T: Send + 'static>(
+    fn run_blocking<T: Send + 'static>(
         &self,
         attempt: Attempt,
         work: impl FnOnce(&Self) -> Result<T, RuntimeFault> + Send + 'static,
@@ -206,12 +210,14 @@ impl ProcessRuntime {
             Some(release) => self.0.releases.resolve(release),
             None => self.0.options.binary.clone(),
         };
-        access(&binary, Access::EXEC_OK).map_err(|error| self.unusable(release, error.into()))?;
+        access(&binary, Access::EXEC_OK)
+            .map_err(|error| self.unusable_program_fault(release, error.into()))?;
         Ok(binary)
     }
 
-    /// Blames the upgrade or the setting that selected a program.
-    fn unusable(&self, release: Option<&Path>, source: io::Error) -> RuntimeFault {
+    /// Returns the fault for a program that cannot be run. The fault names the release if an
+    /// upgrade selected the program, and the configured program otherwise.
+    fn unusable_program_fault(&self, release: Option<&Path>, source: io::Error) -> RuntimeFault {
         let path = release.unwrap_or(&self.0.options.binary).to_owned();
         match release {
             Some(_) => RuntimeFault::Release { path, source },
@@ -219,47 +225,57 @@ impl ProcessRuntime {
         }
     }
 
-    /// Estimates the data of a new node: the median of the running ones, since an archive has more and a joining node less.
-    fn typical_bytes(&self) -> u64 {
-        let data = |watched: &Watched| self.home(&watched.instance.node).join("data");
-        let dirs: Vec<PathBuf> = self.0.watched.lock().values().map(data).collect();
+    /// Estimates the data size of a new node from the running nodes. Uses the median, because an
+    /// archive node has more data and a joining node has less.
+    fn typical_data_bytes(&self) -> u64 {
+        let data_dir = |watched: &Watched| self.node_dir(&watched.instance.node).join("data");
+        let dirs: Vec<PathBuf> = self.0.watched.lock().values().map(data_dir).collect();
+
         let mut sizes: Vec<u64> = dirs.iter().map(|dir| disk::used_bytes(dir)).collect();
         sizes.sort_unstable();
         let middle = sizes.len().saturating_sub(1) / 2;
         sizes.get(middle).copied().unwrap_or(0)
     }
 
+    /// Starts a node's process, or returns the process that already runs on its data.
     fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeFault> {
-        let options = &self.0.options;
-        let at = RuntimeFault::file;
-        if let Some(running) = self.running(&spec.node) {
+        if let Some(running) = self.running_instance(&spec.node) {
             return Ok(running);
         }
-        let home = self.home(&spec.node);
-        let (data, logs) = (home.join("data"), home.join("log"));
+
+        let options = &self.0.options;
+        let file_fault = RuntimeFault::file;
+        let node_dir = self.node_dir(&spec.node);
+        let data_dir = node_dir.join("data");
+        let log_dir = node_dir.join("log");
         let marker = Marker {
             store: options.store_id.clone(),
             node: spec.node.clone(),
-            generation: spec.spawn_attempt,
+            spawn_attempt: spec.spawn_attempt,
         };
-        let adopted = home.join(ADOPTED_FILE);
-        if let Some((pid, start_time)) = data::holder(&data) {
-            fs::write(&adopted, marker.to_string()).map_err(at(&adopted))?;
+
+        // If a process that this registry did not start runs on the data, adopt that process.
+        let adopted_file = node_dir.join(ADOPTED_FILE);
+        if let Some((pid, start_time)) = data::holder(&data_dir) {
+            fs::write(&adopted_file, marker.to_string()).map_err(file_fault(&adopted_file))?;
             if let Some(instance) = self.watch_adopted(pid, start_time, &marker)? {
                 return Ok(instance);
             }
         }
-        remove_if_there(&adopted).map_err(at(&adopted))?;
+        remove_if_there(&adopted_file).map_err(file_fault(&adopted_file))?;
+
         let release = spec.program_path_or_image.as_deref().map(Path::new);
         let binary = self.binary(release)?;
-        for dir in [&data, &logs] {
+
+        for dir in [&data_dir, &log_dir] {
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(dir)
-                .map_err(at(dir))?;
+                .map_err(file_fault(dir))?;
         }
-        let ports_file = home.join("ports.json");
+
+        let ports_file = node_dir.join("ports.json");
         let kept = Ports::read(&ports_file);
         let ports = Ports::choose(
             kept,
@@ -270,27 +286,33 @@ impl ProcessRuntime {
         )?;
         if kept != Some(ports) {
             let text = serde_json::to_vec(&ports).map_err(io::Error::from)?;
-            fs::write(&ports_file, text).map_err(at(&ports_file))?;
+            fs::write(&ports_file, text).map_err(file_fault(&ports_file))?;
         }
-        let stopped = data.join(STOPPED_MARKER);
-        remove_if_there(&stopped).map_err(at(&stopped))?;
-        let log = logs.join("node.log");
-        let open_log = || log_files::open(&log);
-        let (out, err) = (open_log().map_err(at(&log))?, open_log().map_err(at(&log))?);
 
-        let token_file = home.join("join_token");
+        // A marker from an earlier run would make a crash of this run look like a clean exit.
+        let stopped_marker = data_dir.join(STOPPED_MARKER);
+        remove_if_there(&stopped_marker).map_err(file_fault(&stopped_marker))?;
+
+        let log_file = log_dir.join("node.log");
+        let stdout = log_files::open(&log_file).map_err(file_fault(&log_file))?;
+        let stderr = log_files::open(&log_file).map_err(file_fault(&log_file))?;
+
+        let token_file = node_dir.join("join_token");
         let token = options.tokens.token(TokenId::Instance(spec.node.clone()));
         write_token(&token_file, &token).map_err(|error| RuntimeFault::Secret(error.into()))?;
-        let host = options.host.to_string();
+
         if let Some(release) = release.filter(|release| *release != binary) {
-            let (release, copy) = (release.display(), binary.display());
+            let release = release.display();
+            let copy = binary.display();
             tracing::info!(node = %spec.node, %release, %copy, "the release is gone; running its spare copy");
         }
+
+        let host = options.host.to_string();
         let mut command = tokio::process::Command::new(binary);
         command
             .arg("node")
             .env_clear()
-            // A process has no container from which to read its limit.
+            // Pass the memory limit explicitly, because there is no container to read it from.
             .envs(
                 options
                     .limits
@@ -311,30 +333,34 @@ impl ProcessRuntime {
             .env("ADVERTISE_ADDR", &host)
             .env("REGISTRY_URL", &options.registry_url)
             .env("JOIN_TOKEN_FILE", &token_file)
-            .env("DATA_DIR", &data)
-            .current_dir(&home)
+            .env("DATA_DIR", &data_dir)
+            .current_dir(&node_dir)
             .stdin(Stdio::null())
-            .stdout(out)
-            .stderr(err)
+            .stdout(stdout)
+            .stderr(stderr)
             .process_group(0);
-        let started = options.limits.spawn(&mut command, spec.node_number);
-        let mut child = started.map_err(|source| self.unusable(release, source))?;
+        let mut child = options
+            .limits
+            .spawn(&mut command, spec.node_number)
+            .map_err(|source| self.unusable_program_fault(release, source))?;
+
         let pid = child.id().unwrap_or_default();
-        // 0 when it has ended already: its exit is seen below.
+        // The start time is 0 if the child has already exited. The task below reports that exit.
         let start_time = proc_fs::running(pid).map_or(0, |stat| stat.starttime);
         let watched = Watched::new(self.instance(&marker, pid, start_time, Some(ports)));
         let instance = watched.instance.clone();
         self.0.watched.lock().insert(pid, watched.clone());
+
         let runtime = self.clone();
         tokio::spawn(async move {
             let exit = match child.wait().await {
-                Ok(status) => describe(status),
+                Ok(status) => classify_exit(status),
                 Err(error) => {
                     tracing::warn!(%error, "cannot determine a node's exit status");
                     InstanceExit::Crash(CrashCause::ExitStatusUnknown)
                 }
             };
-            runtime.tell_gone(pid, watched, exit).await;
+            runtime.report_exit(pid, watched, exit).await;
         });
         Ok(instance)
     }
@@ -349,35 +375,44 @@ impl ProcessRuntime {
         let address = ports.map(|ports| SocketAddr::new(self.0.options.host, ports.rpc));
         Instance {
             node: marker.node.clone(),
-            spawn_attempt: marker.generation,
+            spawn_attempt: marker.spawn_attempt,
             runtime_info: RuntimeInfo::Process { pid },
-            runtime_handle: token(pid, start_time),
+            runtime_handle: runtime_handle(pid, start_time),
             public_rpc_url: address.map(|address| format!("http://{address}")),
             machine: None,
         }
     }
 
-    fn running(&self, node: &NodeId) -> Option<Instance> {
+    fn running_instance(&self, node: &NodeId) -> Option<Instance> {
         let watched = self.0.watched.lock();
-        let mut all = watched.values().map(|watched| &watched.instance);
-        all.find(|instance| instance.node == *node).cloned()
+        watched
+            .values()
+            .map(|process| &process.instance)
+            .find(|instance| instance.node == *node)
+            .cloned()
     }
 
-    async fn tell_gone(&self, pid: u32, watched: Watched, exit: InstanceExit) {
+    /// Stops watching a process, and reports its exit to the reconciler.
+    async fn report_exit(&self, pid: u32, watched: Watched, exit: InstanceExit) {
         self.0.watched.lock().remove(&pid);
+
+        let exit = if watched.starved.is_cancelled() {
+            InstanceExit::Crash(CrashCause::OutOfMemory)
+        } else {
+            exit
+        };
         let ended = RuntimeChange::Ended {
             node: watched.instance.node,
             runtime_handle: watched.instance.runtime_handle,
-            exit: match watched.starved.is_cancelled() {
-                true => InstanceExit::Crash(CrashCause::OutOfMemory),
-                false => exit,
-            },
+            exit,
         };
-        // The receiver is gone when the registry is ending.
+
+        // The send fails only if the registry is shutting down.
         let _ = self.0.changes.send(ended).await;
-        watched.gone.cancel();
+        watched.exit_reported.cancel();
     }
 
+    /// Returns the ports that are saved in the directories of all other nodes.
     fn ports_of_others(&self, node: &NodeId) -> BTreeSet<u16> {
         let mut taken = BTreeSet::new();
         let Ok(entries) = fs::read_dir(&self.0.options.nodes_dir) else {
@@ -394,7 +429,7 @@ impl ProcessRuntime {
         taken
     }
 
-    /// Watches a process that is not a child of this process, and reports its end.
+    /// Watches a process that is not a child of this process, and reports its exit.
     fn watch_adopted(
         &self,
         pid: u32,
@@ -404,50 +439,62 @@ impl ProcessRuntime {
         let Some(process) = ProcessHandle::open(pid, start_time)? else {
             return Ok(None);
         };
-        let ports = Ports::read(&self.home(&marker.node).join("ports.json"));
+
+        let ports = Ports::read(&self.node_dir(&marker.node).join("ports.json"));
         let instance = self.instance(marker, pid, start_time, ports);
         let watched = Watched::new(instance.clone());
         self.0.watched.lock().insert(pid, watched.clone());
+
         let runtime = self.clone();
         tokio::spawn(async move {
             process.exited().await;
-            let exit = runtime.trace_of(&watched.instance.node);
-            runtime.tell_gone(pid, watched, exit).await;
+            let exit = runtime.infer_exit(&watched.instance.node);
+            runtime.report_exit(pid, watched, exit).await;
         });
         Ok(Some(instance))
     }
 
-    /// Returns pid, start time and marker of a process that others started and this store took charge of.
+    /// Returns the pid, start time and marker of a node's process that this store has adopted.
     fn adopted(&self, node: &NodeId) -> Option<(u32, u64, Marker)> {
-        let home = self.home(node);
-        let marker = Marker::parse(&fs::read_to_string(home.join(ADOPTED_FILE)).ok()?)?;
-        let (pid, start_time) = data::holder(&home.join("data"))?;
+        let node_dir = self.node_dir(node);
+        let marker = Marker::parse(&fs::read_to_string(node_dir.join(ADOPTED_FILE)).ok()?)?;
+        let (pid, start_time) = data::holder(&node_dir.join("data"))?;
         (marker.store == self.0.options.store_id).then_some((pid, start_time, marker))
     }
 
-    /// Returns how a process ended that nobody waited for: a node leaves a file when it ends on purpose.
-    fn trace_of(&self, node: &NodeId) -> InstanceExit {
-        if self.home(node).join("data").join(STOPPED_MARKER).exists() {
+    /// Infers how a node exited when its exit status is not available. A node that exits on purpose
+    /// leaves [`STOPPED_MARKER`] in its data directory.
+    fn infer_exit(&self, node: &NodeId) -> InstanceExit {
+        if self
+            .node_dir(node)
+            .join("data")
+            .join(STOPPED_MARKER)
+            .exists()
+        {
             InstanceExit::Clean
         } else {
             InstanceExit::Crash(CrashCause::ExitStatusUnknown)
         }
     }
 
-    /// Returns the newest running start of each node, then the nodes that ended and have left their data.
-    fn find(&self) -> io::Result<Vec<ListedInstance>> {
-        let with_data = self.nodes_with_data()?;
-        let mut found = marker::find(&self.0.options.store_id)?;
-        // A copy of the store in another directory sees these markers too, and must leave the processes alone.
-        found.retain(|(.., marker)| self.home(&marker.node).join("ports.json").exists());
-        found.extend(with_data.iter().filter_map(|node| self.adopted(node)));
-        for (pid, start_time, marker) in found {
+    /// Returns the running instances, newest spawn attempt first, and then the nodes that have
+    /// exited and left their data.
+    fn list_instances(&self) -> io::Result<Vec<ListedInstance>> {
+        let nodes_with_data = self.nodes_with_data()?;
+
+        // A copy of the store in another directory finds the same markers, but must leave those
+        // processes alone. Keep only the processes whose node has its files in this directory.
+        let mut processes = marker::find(&self.0.options.store_id)?;
+        processes.retain(|(.., marker)| self.node_dir(&marker.node).join("ports.json").exists());
+        processes.extend(nodes_with_data.iter().filter_map(|node| self.adopted(node)));
+        for (pid, start_time, marker) in processes {
             if !self.0.watched.lock().contains_key(&pid) {
-                // If the process exits in between, its node is found by the data.
+                // If the process has exited by now, its node is listed below because it has data.
                 self.watch_adopted(pid, start_time, &marker)?;
             }
         }
-        let mut all: Vec<ListedInstance> = self
+
+        let mut instances: Vec<ListedInstance> = self
             .0
             .watched
             .lock()
@@ -458,11 +505,13 @@ impl ProcessRuntime {
                 exit: None,
             })
             .collect();
-        all.sort_by_key(|found| std::cmp::Reverse(found.instance.spawn_attempt));
-        for node in with_data {
-            if !all.iter().any(|found| found.instance.node == node) {
-                all.push(ListedInstance {
-                    exit: Some(self.trace_of(&node)),
+        instances.sort_by_key(|listed| std::cmp::Reverse(listed.instance.spawn_attempt));
+
+        for node in nodes_with_data {
+            let is_listed = instances.iter().any(|listed| listed.instance.node == node);
+            if !is_listed {
+                instances.push(ListedInstance {
+                    exit: Some(self.infer_exit(&node)),
                     created_by: InstanceOrigin::Registry,
                     instance: Instance {
                         node,
@@ -475,7 +524,7 @@ impl ProcessRuntime {
                 });
             }
         }
-        Ok(all)
+        Ok(instances)
     }
 
     fn nodes_with_data(&self) -> io::Result<Vec<NodeId>> {
@@ -483,6 +532,7 @@ impl ProcessRuntime {
         if !dir.exists() {
             return Ok(Vec::new());
         }
+
         let mut nodes = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
@@ -497,39 +547,39 @@ impl ProcessRuntime {
         Ok(nodes)
     }
 
-    /// Returns the data directory of a node that does not run.
-    fn data_of(&self, node: &NodeId) -> Result<PathBuf, RuntimeFault> {
-        match self.running(node) {
+    /// Returns the data directory of a node. Fails if the node is running.
+    fn idle_data_dir(&self, node: &NodeId) -> Result<PathBuf, RuntimeFault> {
+        match self.running_instance(node) {
             Some(_) => Err(RuntimeFault::Running {
                 instance: node.to_string(),
             }),
-            None => Ok(self.home(node).join("data")),
+            None => Ok(self.node_dir(node).join("data")),
         }
     }
 
     /// Frees the ports of a node; returns whether it has data.
     fn retire(&self, node: &NodeId) -> Result<bool, RuntimeFault> {
-        let data = self.data_of(node)?;
-        let ports = self.home(node).join("ports.json");
+        let data = self.idle_data_dir(node)?;
+        let ports = self.node_dir(node).join("ports.json");
         remove_if_there(&ports).map_err(RuntimeFault::file(&ports))?;
         Ok(data.is_dir())
     }
 
     fn remove_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
-        let key = self.data_of(node)?.join(KEY_FILE);
+        let key = self.idle_data_dir(node)?.join(KEY_FILE);
         remove_if_there(&key).map_err(RuntimeFault::file(&key))
     }
 
     /// Removes the data of a node; its log stays for diagnosis.
     fn remove_data(&self, node: &NodeId) -> Result<(), RuntimeFault> {
-        let data = self.data_of(node)?;
+        let data = self.idle_data_dir(node)?;
         match fs::remove_dir_all(&data) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(RuntimeFault::file(&data)(e)),
             _ => Ok(()),
         }
     }
 
-    /// Kills a process; its watcher reports the end.
+    /// Kills a process; its watcher reports the exit.
     fn crash(instance: &Instance) -> Result<(), RuntimeFault> {
         let RuntimeInfo::Process { pid } = instance.runtime_info else {
             return Err(RuntimeFault::NoProcess);
@@ -540,24 +590,32 @@ impl ProcessRuntime {
         Ok(())
     }
 
-    async fn end(&self, instance: &Instance) -> Result<(), RuntimeFault> {
+    /// Stops a process with SIGTERM, or with SIGKILL if it does not exit in time.
+    async fn terminate(&self, instance: &Instance) -> Result<(), RuntimeFault> {
         let RuntimeInfo::Process { pid } = instance.runtime_info else {
             return Err(RuntimeFault::NoProcess);
         };
         let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? else {
             return Ok(());
         };
-        let known = self.0.watched.lock().get(&pid).cloned();
+        let watched = self.0.watched.lock().get(&pid).cloned();
+
         for (signal, limit) in [(Signal::TERM, TERM_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
             process.signal(signal)?;
             if timeout(limit, process.exited()).await.is_ok() {
-                // Its end is reported before this returns.
-                if let Some(known) = known {
-                    known.gone.cancelled().await;
+                // Do not return before the exit has been reported.
+                if let Some(watched) = watched {
+                    watched.exit_reported.cancelled().await;
                 }
-                // The registry itself ended the node, which does not mean that the node should stay stopped.
-                let trace = self.home(&instance.node).join("data").join(STOPPED_MARKER);
-                return remove_if_there(&trace).map_err(RuntimeFault::file(&trace));
+
+                // The registry itself stopped the node. Remove the marker, which would otherwise
+                // suggest that the node should stay stopped.
+                let stopped_marker = self
+                    .node_dir(&instance.node)
+                    .join("data")
+                    .join(STOPPED_MARKER);
+                return remove_if_there(&stopped_marker)
+                    .map_err(RuntimeFault::file(&stopped_marker));
             }
             tracing::warn!(
                 node = %instance.node,
@@ -592,15 +650,15 @@ impl Runtime for ProcessRuntime {
 
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         async move {
-            let started = self.start(spec);
-            started.map_err(|fault| Attempt::Start(spec.node.clone()).failed(fault))
+            self.start(spec)
+                .map_err(|fault| Attempt::Start(spec.node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
         let name = name.to_owned();
-        self.blocking(Attempt::Release { name: name.clone() }, move |runtime| {
+        self.run_blocking(Attempt::Release { name: name.clone() }, move |runtime| {
             let release = program(&name)?;
             runtime.0.releases.keep(Path::new(&release));
             Ok(release)
@@ -609,22 +667,24 @@ impl Runtime for ProcessRuntime {
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let release = release.map(PathBuf::from);
-        self.blocking(Attempt::Check, move |runtime| {
-            let (release, copies) = (release.as_deref(), &runtime.0.releases);
+        self.run_blocking(Attempt::Check, move |runtime| {
+            let release = release.as_deref();
+            let copies = &runtime.0.releases;
             if let Some(release) = release {
                 copies.keep(release);
             }
             copies.prune(release);
+
             runtime.binary(release)?;
-            disk::ensure_room(&runtime.0.options.nodes_dir, runtime.typical_bytes())
+            disk::ensure_room(&runtime.0.options.nodes_dir, runtime.typical_data_bytes())
         })
     }
 
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
-        self.blocking(Attempt::List, |runtime| {
+        self.run_blocking(Attempt::List, |runtime| {
             let mut nodes = Vec::new();
             for node in runtime.nodes_with_data()? {
-                let data = runtime.home(&node).join("data");
+                let data = runtime.node_dir(&node).join("data");
                 if data::has_chain(&data).map_err(RuntimeFault::file(&data))? {
                     nodes.push(node);
                 }
@@ -637,24 +697,29 @@ impl Runtime for ProcessRuntime {
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
         let options = &self.0.options;
         let digest = options.digest();
-        // Children of earlier releases read their token once, and their digest covers it.
-        let earlier = settings_digest(&options.environment, &options.files);
+        // Children that run an earlier release read their token only once, so their digest covers
+        // the token. Accept that form of the digest too.
+        let legacy_digest = settings_digest(&options.environment, &options.files);
+
         let watched = self.0.watched.lock();
-        let stale = watched.iter().filter(|(pid, _)| {
-            marker::digest_of(**pid).is_some_and(|own| own != *digest && own != *earlier)
-        });
-        ready(Ok(stale
-            .map(|(_, one)| one.instance.node.clone())
-            .collect()))
-        .boxed()
+        let stale_nodes: Vec<NodeId> = watched
+            .iter()
+            .filter(|(pid, _)| {
+                marker::digest_of(**pid)
+                    .is_some_and(|actual| actual != *digest && actual != *legacy_digest)
+            })
+            .map(|(_, process)| process.instance.node.clone())
+            .collect();
+        ready(Ok(stale_nodes)).boxed()
     }
 
     fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let spec = spec.clone();
-        self.blocking(Attempt::Read(spec.node.clone()), move |runtime| {
+        self.run_blocking(Attempt::Read(spec.node.clone()), move |runtime| {
             let binary = runtime.binary(spec.release.as_deref().map(Path::new))?;
-            let (home, url) = (runtime.home(&spec.node), &runtime.0.options.registry_url);
-            runtime.0.readers.start(&spec, &binary, &home, url)
+            let node_dir = runtime.node_dir(&spec.node);
+            let url = &runtime.0.options.registry_url;
+            runtime.0.readers.start(&spec, &binary, &node_dir, url)
         })
     }
 
@@ -669,62 +734,68 @@ impl Runtime for ProcessRuntime {
 
     fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
         let dir = self.0.options.nodes_dir.join(OWN_DIR);
-        self.blocking(Attempt::Lease, move |_| {
+        self.run_blocking(Attempt::Lease, move |_| {
             Ok(lease::load(&dir).map_err(io::Error::other)?)
         })
     }
 
     fn store_lease<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let (dir, text) = (self.0.options.nodes_dir.join(OWN_DIR), text.to_owned());
-        self.blocking(Attempt::Lease, move |_| {
+        let dir = self.0.options.nodes_dir.join(OWN_DIR);
+        let text = text.to_owned();
+        self.run_blocking(Attempt::Lease, move |_| {
             Ok(lease::store(&dir, &text).map_err(io::Error::other)?)
         })
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
-        async move { self.find().map_err(|fault| Attempt::List.failed(fault)) }.boxed()
+        async move {
+            self.list_instances()
+                .map_err(|fault| Attempt::List.failed(fault))
+        }
+        .boxed()
     }
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let ended = self.end(instance).await;
-            ended.map_err(|fault| Attempt::Stop(instance.node.clone()).failed(fault))
+            self.terminate(instance)
+                .await
+                .map_err(|fault| Attempt::Stop(instance.node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let killed = Self::crash(instance);
-        let killed = killed.map_err(|fault| Attempt::Kill(instance.node.clone()).failed(fault));
+        let killed = Self::crash(instance)
+            .map_err(|fault| Attempt::Kill(instance.node.clone()).failed(fault));
         ready(killed).boxed()
     }
 
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
         async move {
-            let retired = self.retire(node);
-            retired.map_err(|fault| Attempt::Remove(node.clone()).failed(fault))
+            self.retire(node)
+                .map_err(|fault| Attempt::Remove(node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let removed = self.remove_key(node);
-            removed.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
+            self.remove_key(node)
+                .map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let removed = self.remove_data(node);
-            removed.map_err(|fault| Attempt::Erase(node.clone()).failed(fault))
+            self.remove_data(node)
+                .map_err(|fault| Attempt::Erase(node.clone()).failed(fault))
         }
         .boxed()
     }
 }
 
-/// Keeps the logs of children small.
+/// Rotates the children's logs periodically, until the runtime is dropped.
 async fn rotate_logs(runtime: std::sync::Weak<Inner>) {
     let mut tick = tokio::time::interval(LOG_INTERVAL);
     loop {
@@ -734,6 +805,7 @@ async fn rotate_logs(runtime: std::sync::Weak<Inner>) {
         };
         let nodes_dir = inner.options.nodes_dir.clone();
         drop(inner);
+
         let rotated = tokio::task::spawn_blocking(move || rotate_all(&nodes_dir, MAX_LOG_BYTES));
         if let Ok(Err(error)) = rotated.await {
             tracing::warn!(%error, "logs of nodes could not be cut");

@@ -1,19 +1,21 @@
-//! The programs of releases, for nodes that are processes.
+//! Resolves the executable of a release, for nodes that run as processes.
 
 use std::{os::unix::fs::PermissionsExt, path::Path};
 
 use super::RuntimeFault;
 
-/// Bits of a file that somebody may run.
-const ANY_MAY_RUN: u32 = 0o111;
+/// The execute bits of a file's mode, for owner, group and others.
+const EXECUTE_BITS: u32 = 0o111;
 
-/// Returns the path of a program without links, which may lead elsewhere tomorrow.
+/// Returns the canonical path of an executable. Symbolic links are resolved once, because their
+/// targets may change later.
 pub(super) fn program(name: &str) -> Result<String, RuntimeFault> {
     let path = Path::new(name);
-    let at = RuntimeFault::file;
-    let path = path.canonicalize().map_err(at(path))?;
-    let metadata = path.metadata().map_err(at(&path))?;
-    let is_program = metadata.is_file() && metadata.permissions().mode() & ANY_MAY_RUN != 0;
+    let file_error = RuntimeFault::file;
+    let path = path.canonicalize().map_err(file_error(path))?;
+    let metadata = path.metadata().map_err(file_error(&path))?;
+
+    let is_program = metadata.is_file() && metadata.permissions().mode() & EXECUTE_BITS != 0;
     match path.to_str().filter(|_| is_program) {
         Some(path) => Ok(path.to_owned()),
         None => Err(RuntimeFault::NoProgram { path }),

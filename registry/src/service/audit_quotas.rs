@@ -1,8 +1,8 @@
-//! Decides which entries leave the audit trail. Pure.
+//! Decides which entries are evicted from the audit trail. Performs no I/O.
 //!
-//! Each actor has a quota of its own, so nobody can displace another's entry. Its refused calls have
-//! a second, smaller one, so they do not displace what it really did. Actors are names in the token
-//! file and users of the machine, so a caller cannot make more of them.
+//! Each actor has its own quota, so nobody can displace another actor's entries. Refused calls have
+//! a second, smaller quota, so they do not displace the record of what the actor really did. Actors
+//! are names in the token file and users of the machine, so a caller cannot create more actors.
 
 use std::{
     collections::BTreeMap,
@@ -12,31 +12,34 @@ use std::{
 use axolotl_common::registry_api::Event;
 use axolotl_registry_core::types::admin_call::AuditKey;
 
-/// How long entries are kept: a yearly audit, and time to do it.
+/// How long entries are kept: long enough for a yearly audit, plus the time to carry it out.
 const LIFETIME: Duration = Duration::from_hours(400 * 24);
-/// Bytes of one actor's accepted calls: some 5,000 entries. Each failover loads them, and each backup holds them.
+/// The quota for one actor's accepted calls, about 5,000 entries. Every failover loads these
+/// entries, and every backup contains them.
 const ACCEPTED_QUOTA_BYTES: usize = 2 << 20;
-/// Bytes of one actor's refused calls.
+/// The quota for one actor's refused calls.
 const REFUSED_QUOTA_BYTES: usize = 256 << 10;
-/// Most expired entries that one call removes, so that a clock that jumps ahead does not erase the trail.
+/// The maximum number of expired entries that one call removes, so that a clock that jumps ahead
+/// does not erase the trail.
 const MAX_EXPIRED_AT_ONCE: usize = 2;
 
-/// The entries that share a quota.
+/// Identifies the entries that share a quota.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Account {
+struct QuotaKey {
     actor: Option<String>,
     uid: Option<u64>,
     is_refused: bool,
 }
 
-impl Account {
-    /// A call without a status counts as accepted: the registry may have ended after it took effect.
+impl QuotaKey {
+    /// Returns the quota that an entry is charged to. A call without a status counts as accepted,
+    /// because the registry may have exited after the call took effect.
     fn of(event: &Event) -> Self {
-        let number = |name| event.data.as_ref()?.get(name)?.as_u64();
+        let numeric_field = |name| event.data.as_ref()?.get(name)?.as_u64();
         Self {
             actor: event.actor.clone(),
-            uid: number("uid"),
-            is_refused: number("status").is_some_and(|status| (400..500).contains(&status)),
+            uid: numeric_field("uid"),
+            is_refused: numeric_field("status").is_some_and(|status| (400..500).contains(&status)),
         }
     }
 
@@ -50,12 +53,12 @@ impl Account {
 }
 
 #[derive(Debug, Default)]
-struct Usage {
+struct QuotaUsage {
     entry_bytes: BTreeMap<AuditKey, usize>,
     total_bytes: usize,
 }
 
-impl Usage {
+impl QuotaUsage {
     fn remove_oldest(&mut self) -> Option<AuditKey> {
         let (key, bytes) = self.entry_bytes.pop_first()?;
         self.total_bytes -= bytes;
@@ -69,9 +72,9 @@ impl Usage {
     }
 }
 
-/// The room that the finished entries of the trail take.
+/// The space that the finished entries of the audit trail use, per quota.
 #[derive(Debug, Default)]
-pub(super) struct AuditQuotas(BTreeMap<Account, Usage>);
+pub(super) struct AuditQuotas(BTreeMap<QuotaKey, QuotaUsage>);
 
 impl AuditQuotas {
     pub(super) fn of<'a>(stored: impl IntoIterator<Item = &'a Event>) -> Self {
@@ -82,9 +85,9 @@ impl AuditQuotas {
         quotas
     }
 
-    fn charge(&mut self, event: &Event) -> &mut Usage {
+    fn charge(&mut self, event: &Event) -> &mut QuotaUsage {
         let bytes = serde_json::to_vec(event).map_or(0, |json| json.len());
-        let usage = self.0.entry(Account::of(event)).or_default();
+        let usage = self.0.entry(QuotaKey::of(event)).or_default();
         usage.entry_bytes.insert(AuditKey::of(event), bytes);
         usage.total_bytes += bytes;
         usage
@@ -99,7 +102,7 @@ impl AuditQuotas {
             }
         }
 
-        let quota_bytes = Account::of(event).quota_bytes();
+        let quota_bytes = QuotaKey::of(event).quota_bytes();
         let usage = self.charge(event);
         while usage.total_bytes > quota_bytes && usage.entry_bytes.len() > 1 {
             removed.extend(usage.remove_oldest());

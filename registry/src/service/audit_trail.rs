@@ -1,8 +1,8 @@
 //! Writes the audit trail.
 //!
-//! An entry is durable before its call is handled, so a crash leaves no change without one. It is
-//! written again with the outcome. Streams of events wait at an entry until then, so that each
-//! reader gets it once, and whole.
+//! An entry is durable before its call is handled, so a crash leaves no change unrecorded. The
+//! entry is *open* until it is written again with the call's outcome. Event streams wait at an open
+//! entry, so that each reader gets the entry once, and complete.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,22 +19,26 @@ use axolotl_registry_core::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Owned, Registry, ServiceError, audit_quotas::AuditQuotas, outside::Outside, story};
+use super::{
+    LockedState, Registry, ServiceError, audit_quotas::AuditQuotas, outside::UnlockedState, story,
+};
 
-/// Interval at which a repeated call counts as new again.
+/// The time after which a repeated call counts as new again.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Most calls that are remembered to tell their repetitions. Beyond that, some are recorded again.
+/// The maximum number of calls that are remembered in order to detect repetitions. Beyond that,
+/// some repetitions are recorded again.
 const MAX_REMEMBERED_CALLS: usize = 256;
 
-/// What becomes of a call that its actor has made shortly before.
+/// How a call is recorded if the same actor made it shortly before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repetition {
-    /// It is an entry like any other.
+    /// The call is recorded like any other.
     Recorded,
-    /// It is recorded only if its outcome differs. Commands repeat such a call while they wait.
+    /// The call is recorded only if its outcome differs. Commands repeat such calls while they
+    /// wait.
     Folded,
-    /// It is recorded, and goes to the archive with the next change. An archiver fetches the backup
-    /// after each change, so this call would otherwise cause itself for ever.
+    /// The call is recorded, but reaches the archive only with the next change. An archiver fetches
+    /// the backup after each change, so that fetch would otherwise trigger itself for ever.
     NotArchived,
 }
 
@@ -42,7 +46,7 @@ pub(crate) enum Repetition {
 #[derive(Debug)]
 pub(super) struct AuditTrail {
     quotas: AuditQuotas,
-    /// The last call of each actor that could be repeated, and when it was recorded.
+    /// The last repeatable call per actor, user ID and path, and when it was recorded.
     last_calls: BTreeMap<(String, Option<u32>, String), (AdminCall, Now)>,
 }
 
@@ -56,11 +60,12 @@ impl AuditTrail {
 
     /// Returns the outcome that the same call has had within the [`REPEAT_INTERVAL`].
     fn earlier_outcome(&self, call: &AdminCall, now: Now) -> Option<CallOutcome> {
-        let (last, recorded_at) = self.last_calls.get(&Self::slot_of(call))?;
-        let is_same = AdminCall {
+        let (last, recorded_at) = self.last_calls.get(&Self::repetition_key(call))?;
+        let last_without_outcome = AdminCall {
             outcome: None,
             ..last.clone()
-        } == *call;
+        };
+        let is_same = last_without_outcome == *call;
         let is_recent = now < *recorded_at + REPEAT_INTERVAL;
         last.outcome.clone().filter(|_| is_same && is_recent)
     }
@@ -69,16 +74,17 @@ impl AuditTrail {
         if self.last_calls.len() == MAX_REMEMBERED_CALLS {
             self.last_calls.clear();
         }
-        self.last_calls.insert(Self::slot_of(&call), (call, now));
+        self.last_calls
+            .insert(Self::repetition_key(&call), (call, now));
     }
 
-    /// Forgets the calls that change something. After another change, the same call is a new action:
-    /// a maintenance that has ended can begin again.
+    /// Forgets the calls that change something. After another change, the same call is a new
+    /// action: a maintenance that has ended can begin again.
     fn forget_changes(&mut self) {
         self.last_calls.retain(|_, (call, _)| is_download(call));
     }
 
-    fn slot_of(call: &AdminCall) -> (String, Option<u32>, String) {
+    fn repetition_key(call: &AdminCall) -> (String, Option<u32>, String) {
         (call.actor.clone(), call.uid, call.path.clone())
     }
 }
@@ -100,7 +106,8 @@ impl OpenEntries {
     }
 }
 
-/// An entry that awaits its outcome. Streams go on when this is dropped, with or without one.
+/// An entry that awaits its outcome. Dropping it lets event streams continue, whether or not an
+/// outcome was written.
 #[derive(Debug)]
 struct OpenEntry {
     event: Event,
@@ -111,6 +118,7 @@ struct OpenEntry {
 impl Drop for OpenEntry {
     fn drop(&mut self) {
         self.open_entries.0.lock().remove(&self.event.id);
+        // Wake the event streams that wait at this entry.
         self.newest_event.send_modify(|_| {});
     }
 }
@@ -121,7 +129,7 @@ pub(crate) struct AuditedCall {
     call: AdminCall,
     repetition: Repetition,
     earlier_outcome: Option<CallOutcome>,
-    /// `None` for a call that is folded.
+    /// `None` if the call is folded into the entry of an earlier, identical call.
     entry: Option<OpenEntry>,
 }
 
@@ -132,8 +140,10 @@ impl AuditedCall {
         call: AdminCall,
         repetition: Repetition,
     ) -> Result<Self, ServiceError> {
-        let begin = move |owned: &mut Owned, outside: &Outside| {
-            let earlier_outcome = owned.audit_trail.earlier_outcome(&call, outside.at().now);
+        let begin = move |owned: &mut LockedState, outside: &UnlockedState| {
+            let earlier_outcome = owned
+                .audit_trail
+                .earlier_outcome(&call, outside.clocks().now);
             let is_folded = repetition == Repetition::Folded && earlier_outcome.is_some();
             let mut audited = Self {
                 call,
@@ -164,7 +174,7 @@ impl AuditedCall {
         }
         self.call.outcome = Some(outcome);
 
-        let finish = move |owned: &mut Owned, outside: &Outside| {
+        let finish = move |owned: &mut LockedState, outside: &UnlockedState| {
             let entry = match self.entry.take() {
                 Some(entry) => entry,
                 None => open_entry(owned, outside, &self.call)?,
@@ -178,11 +188,12 @@ impl AuditedCall {
 
             let removed = owned.audit_trail.quotas.admit(&event, SystemTime::now());
             self.write(owned, event, removed)?;
+
             if self.repetition != Repetition::NotArchived && !is_download(&self.call) {
                 owned.audit_trail.forget_changes();
             }
             if self.repetition != Repetition::Recorded && !is_repeated {
-                owned.audit_trail.remember(self.call, outside.at().now);
+                owned.audit_trail.remember(self.call, outside.clocks().now);
             }
             Ok(())
         };
@@ -191,39 +202,43 @@ impl AuditedCall {
 
     fn write(
         &self,
-        owned: &mut Owned,
+        owned: &mut LockedState,
         event: Event,
         removed: Vec<AuditKey>,
     ) -> Result<(), ServiceError> {
-        let is_exempt =
+        let is_exempt_from_backup =
             self.repetition == Repetition::NotArchived && self.earlier_outcome.is_some();
         let change = AuditTrailChange {
             written: vec![event],
             removed,
-            needs_backup: !is_exempt,
+            needs_backup: !is_exempt_from_backup,
         };
         Ok(owned.store.write(&StoreWrite::AuditTrail(change))?)
     }
 }
 
-/// Has the core number and log the event of a call. The caller stores it.
+/// Opens an entry: the core assigns an ID to the call's event, and the event is logged. The caller
+/// must store the event.
 fn open_entry(
-    owned: &mut Owned,
-    outside: &Outside,
+    owned: &mut LockedState,
+    outside: &UnlockedState,
     call: &AdminCall,
 ) -> Result<OpenEntry, ServiceError> {
-    let outcome = owned.core.admin().record_call(outside.at(), call.clone());
+    let outcome = owned
+        .core
+        .admin()
+        .record_call(outside.clocks(), call.clone());
     let event = outcome.effects.iter().find_map(|effect| match effect {
         Effect::Event(event) if event.actor.is_some() => Some(event.clone()),
         _ => None,
     });
     let event = event.expect("the core announces every call");
 
-    outside.open_entries.0.lock().insert(event.id);
+    outside.open_audit_entries.0.lock().insert(event.id);
     let entry = OpenEntry {
         event,
-        open_entries: outside.open_entries.clone(),
-        newest_event: outside.newest_event.clone(),
+        open_entries: outside.open_audit_entries.clone(),
+        newest_event: outside.newest_event_id.clone(),
     };
     owned.settle(outside, outcome)?;
     Ok(entry)

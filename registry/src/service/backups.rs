@@ -1,4 +1,4 @@
-//! Online backups: what they need of core, store and authority key.
+//! The parts of online backups that need the core, the store or the authority key.
 
 use axolotl_common::{
     Appointment, Hash, KeyPair, NodeId, Signature,
@@ -9,19 +9,22 @@ use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::CallRefu
 use super::{Registry, ServiceError};
 use crate::{signing::SigningFault, store::StoreCopy};
 
-/// A last ticket that is further ahead of the clock than this shows that the clock was set back.
+/// If the last ticket is further ahead of the clock than this, the clock was set back.
 const MAX_TICKET_LEAD_MS: u64 = 1_000;
 
-/// Returns the time for the next ticket. Nodes tell tickets apart by it, so two in one millisecond must differ.
+/// Returns the issue time for the next ticket. Nodes distinguish tickets by that time, so two
+/// tickets issued in the same millisecond must get different times.
 fn next_ticket_ms(last_ms: u64, now_ms: u64) -> u64 {
-    match (now_ms..now_ms + MAX_TICKET_LEAD_MS).contains(&last_ms) {
-        true => last_ms + 1,
-        false => now_ms,
+    if (now_ms..now_ms + MAX_TICKET_LEAD_MS).contains(&last_ms) {
+        last_ms + 1
+    } else {
+        now_ms
     }
 }
 
 impl Registry {
-    /// Returns the authority key, unless it lies behind a program, with its appointment and a copy of the store.
+    /// Returns the authority key (`None` if an external program holds it), the key's appointment
+    /// and a copy of the store.
     pub(crate) async fn backup_contents(
         &self,
     ) -> Result<(Option<KeyPair>, Option<Box<Appointment>>, StoreCopy), ServiceError> {
@@ -37,7 +40,8 @@ impl Registry {
         .await
     }
 
-    /// Returns the JSON-RPC addresses of a node, and a ticket for one export from there, or why nobody signs it.
+    /// Returns the JSON-RPC addresses of a node, and a ticket for one export from that node, or the
+    /// reason why the ticket could not be signed.
     pub(crate) async fn snapshot_ticket(
         &self,
         label: NodeId,
@@ -45,13 +49,16 @@ impl Registry {
         cpu_percent: u8,
     ) -> Result<(Vec<String>, Result<SnapshotReadTicket, SigningFault>), ServiceError> {
         let issued = self.run(move |owned, outside| {
-            owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.at().wall_ms);
-            let (core, settings) = (&owned.core, owned.core.settings());
+            owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.clocks().wall_ms);
+
+            let core = &owned.core;
+            let settings = core.settings();
             let chain = core.state().membership.chain();
             let chain = chain.ok_or(CallError::from(CallRefusal::StillForming))?;
             let Some((node, urls)) = core.views().backup_endpoint(&label) else {
                 return Err(CallError::from(CallRefusal::NoSuchNode { node: label }).into());
             };
+
             let mut ticket = SnapshotReadTicket {
                 genesis_hash: chain.genesis_document.hash(),
                 readable_node_key: node,
@@ -65,7 +72,9 @@ impl Registry {
             Ok((urls, ticket))
         });
         let (urls, ticket) = issued.await?;
-        let Some(command) = &self.0.outside.signing else {
+
+        // If an external program holds the authority key, the ticket still needs its signature.
+        let Some(command) = &self.0.outside.signing_command else {
             return Ok((urls, Ok(ticket)));
         };
         let signature = command.sign(&ticket.sign_bytes()).await;
@@ -85,12 +94,11 @@ impl Registry {
             let outcome = owned
                 .core
                 .backups()
-                .report_archive_progress(outside.at(), progress);
+                .report_archive_progress(outside.clocks(), progress);
             owned.settle(outside, outcome)?;
-            Ok(owned
-                .core
-                .views()
-                .archive_receipt(Hash::sha256(&owned.store.revision().to_le_bytes())))
+
+            let revision_hash = Hash::sha256(&owned.store.revision().to_le_bytes());
+            Ok(owned.core.views().archive_receipt(revision_hash))
         })
         .await
     }

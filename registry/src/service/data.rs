@@ -13,13 +13,13 @@ impl Registry {
         self.run(|owned, _| Ok(owned.store.copy()?)).await
     }
 
-    /// Returns the file with the genesis, where it has too many accounts for the store.
+    /// Returns the path of the file that holds a genesis with too many accounts for the store.
     pub fn genesis_file(&self) -> PathBuf {
-        let beside = &self.0.outside.join_token_file;
-        beside.with_file_name(GENESIS_FILE)
+        let join_token_file = &self.0.outside.join_token_file;
+        join_token_file.with_file_name(GENESIS_FILE)
     }
 
-    /// Returns the file with the summary of that genesis.
+    /// Returns the path of the summary of [`Self::genesis_file`].
     pub fn genesis_summary_file(&self) -> PathBuf {
         self.genesis_file().with_file_name(SUMMARY_FILE)
     }

@@ -1,4 +1,4 @@
-//! What runtimes of several machines know: the instances on record, and who holds the lease.
+//! Queries for runtimes that span several machines: the instances on record, and the lease.
 
 use axolotl_registry_core::{instance::ListedInstance, kernel::fleet::lifecycle::ManagedNode};
 
@@ -14,10 +14,11 @@ impl Registry {
         .await
     }
 
-    /// Whether this start holds the lease, or needs none. A replica's successor takes the lease early, so the store is asked too.
+    /// Returns whether this registry start holds the lease, or needs none. The store is asked too,
+    /// because a replica's successor takes the lease early.
     pub async fn holds_lease(&self) -> Result<bool, ServiceError> {
         self.confirm_writer().await?;
-        self.run(|owned, outside| Ok(owned.core.state().holds_lease(outside.at().now)))
+        self.run(|owned, outside| Ok(owned.core.state().holds_lease(outside.clocks().now)))
             .await
     }
 }

@@ -1,4 +1,5 @@
-//! The queues in front of the core's lock. However many strangers and readers wait, a heartbeat waits for one of each.
+//! The queues in front of the core's lock. However many untrusted nodes and readers are waiting, a
+//! trusted node's heartbeat waits for at most one of each.
 
 use std::{any::Any, sync::Arc};
 
@@ -8,15 +9,16 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Trusted inputs that may be at the lock at once. With those of the other lanes they leave threads of the blocking pool free.
-const TRUSTED_INPUTS: usize = 3;
+/// How many trusted inputs may hold or wait for the lock at once. Together with the other lanes,
+/// they leave some threads of the blocking pool free.
+const TRUSTED_LANE_PERMITS: usize = 3;
 
 /// The origin of an input.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Lane {
     /// The registry's own decisions, operators, and nodes that have or may get a seat.
     Trusted,
-    /// Other keys.
+    /// Nodes with any other key.
     Strangers,
     /// Views of the state, which anybody may ask for.
     Readers,
@@ -29,10 +31,11 @@ pub(super) struct Lanes([Arc<Semaphore>; 4]);
 
 impl Lanes {
     pub(super) fn new() -> Self {
-        Self([TRUSTED_INPUTS, 1, 1, 1].map(|permits| Arc::new(Semaphore::new(permits))))
+        Self([TRUSTED_LANE_PERMITS, 1, 1, 1].map(|permits| Arc::new(Semaphore::new(permits))))
     }
 
-    /// Runs `work` on the blocking pool when its turn has come. Once started, it keeps the turn to its end.
+    /// Runs `work` on the blocking pool once its lane has a free permit. Work that has started
+    /// keeps the permit until it finishes.
     ///
     /// # Errors
     /// When the runtime shuts down.
@@ -45,18 +48,23 @@ impl Lanes {
         Ok(*done.downcast().expect("the work returned a `T`"))
     }
 
-    /// Not generic: each caller would otherwise get its own copy of tokio's task code, a fifth of the crate in all.
+    /// Implements [`Self::run`] without generics. Otherwise each caller would get its own copy of
+    /// tokio's task code, which adds up to a fifth of the crate.
     async fn run_boxed(
         &self,
         lane: Lane,
         work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
     ) -> Result<Box<dyn Any + Send>, JoinError> {
-        let turns = Arc::clone(&self.0[lane as usize]);
-        // A task of its own: a stream whose client reads nothing is not polled, and would sit on its turn.
+        let semaphore = Arc::clone(&self.0[lane as usize]);
+        // Wait in a separate task. A stream whose client reads nothing is not polled, and would
+        // otherwise hold a permit without using it.
         let waiting = tokio::spawn(async move {
-            let turn = turns.acquire_owned().await.expect("lanes are never closed");
+            let permit = semaphore
+                .acquire_owned()
+                .await
+                .expect("lanes are never closed");
             spawn_blocking(move || {
-                let _turn = turn;
+                let _permit = permit;
                 work()
             })
             .await

@@ -49,7 +49,7 @@ impl Registry {
             let outcome = owned
                 .core
                 .admin()
-                .rotate_join_token(outside.at(), id.clone());
+                .rotate_join_token(outside.clocks(), id.clone());
             owned.settle(outside, outcome)?;
             outside.publish_join_token(&owned.core)?;
             Ok(TokenIssued { id })
@@ -59,8 +59,8 @@ impl Registry {
 
     /// `POST /recover`. When this answers, the operator's decision is durable.
     pub async fn recover(&self, request: RecoverRequest) -> Result<Notice, ServiceError> {
-        let fresh = StartId::generate();
-        self.call(move |core, at| core.admin().grant_recovery(at, &request, fresh))
+        let new_start_id = StartId::generate();
+        self.call(move |core, at| core.admin().grant_recovery(at, &request, new_start_id))
             .await
     }
 }

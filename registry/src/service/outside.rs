@@ -1,4 +1,5 @@
-//! State that is used without the lock, and the way in which effects reach it.
+//! The state that is used without the registry's lock, and the code that performs the core's
+//! effects.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,8 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    KeyStanding, Setup, audit_trail::OpenEntries, signing::SIGNATURES_AT_ONCE, story, wall_ms,
+    KeyStanding, Setup, audit_trail::OpenEntries, signing::MAX_CONCURRENT_SIGNATURES, story,
+    wall_ms,
 };
 use crate::{
     authority::SecretError,
@@ -34,78 +36,81 @@ use crate::{
 };
 
 /// State that is used without the lock.
-pub(super) struct Outside {
+pub(super) struct UnlockedState {
     pub(super) token_key: TokenDerivationKey,
-    /// Names the token of the readers that this process starts. No node may register with it, since no store knows it.
-    pub(super) reader_token: TokenId,
-    /// What signs for the authority, if its key is not in this process.
-    pub(super) signing: Option<SigningCommand>,
-    /// Places of signatures for directives.
-    pub(super) signing_places: Semaphore,
+    /// The ID of the token for the history readers that this process starts. No node can register
+    /// with this token, because it is in no store.
+    pub(super) reader_token_id: TokenId,
+    /// The program that signs for the authority, if the key is not in this process.
+    pub(super) signing_command: Option<SigningCommand>,
+    /// Limits how many directives are being signed at once.
+    pub(super) signing_permits: Semaphore,
     /// Whether the last attempt to have something signed failed.
-    pub(super) signing_fails: AtomicBool,
+    pub(super) is_signing_failing: AtomicBool,
     pub(super) join_token_file: PathBuf,
     shared_token_file: Option<PathBuf>,
     pub(super) admin_token: TokenFile,
     pub(super) read_token: Option<TokenFile>,
-    pub(super) authority: PublicKey,
+    pub(super) authority_key: PublicKey,
     /// Process ID of the supervised archiver, or 0.
-    pub(super) archiver: AtomicU32,
-    pub(super) started: Instant,
+    pub(super) archiver_pid: AtomicU32,
+    pub(super) started_at: Instant,
     pub(super) started_ms: u64,
     pub(super) metrics: Metrics,
-    pub(super) replan: Notify,
-    pub(super) recover: Notify,
-    /// Whether the last input was a step of the recovery that had nothing to do, with all nodes healthy.
+    pub(super) wake_reconciler: Notify,
+    pub(super) wake_recovery: Notify,
+    /// Whether the last input was a recovery step that had nothing to do, with all nodes healthy.
     pub(super) is_recovery_idle: AtomicBool,
-    pub(super) all_healthy: AtomicBool,
+    pub(super) are_all_nodes_healthy: AtomicBool,
+    /// The core's next deadline, as time since the start.
     pub(super) wake_at: watch::Sender<Option<Now>>,
-    pub(super) newest_event: watch::Sender<u64>,
-    pub(super) streams: watch::Sender<u64>,
-    /// Counts the effects after which the list of nodes may be another one.
-    pub(super) revision: AtomicU64,
+    pub(super) newest_event_id: watch::Sender<u64>,
+    /// Incremented whenever control streams may have something to send.
+    pub(super) streams_version: watch::Sender<u64>,
+    /// Counts the effects that may have changed the list of nodes.
+    pub(super) nodes_revision: AtomicU64,
     pub(super) key_standings: watch::Sender<BTreeMap<PublicKey, KeyStanding>>,
-    pub(super) open_entries: OpenEntries,
+    pub(super) open_audit_entries: OpenEntries,
     pub(super) ending: CancellationToken,
-    pub(super) fatal: OnceLock<String>,
+    pub(super) fatal_error: OnceLock<String>,
 }
 
-impl Outside {
+impl UnlockedState {
     pub(super) fn new(setup: &Setup) -> Self {
         Self {
             token_key: setup.token_key.clone(),
-            signing: setup.signing.clone(),
-            signing_places: Semaphore::new(SIGNATURES_AT_ONCE),
-            signing_fails: AtomicBool::new(false),
+            signing_command: setup.signing.clone(),
+            signing_permits: Semaphore::new(MAX_CONCURRENT_SIGNATURES),
+            is_signing_failing: AtomicBool::new(false),
             join_token_file: setup.join_token_file.clone(),
             shared_token_file: setup.shared_token_file.clone(),
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
-            authority: setup.core.authority.public(),
-            reader_token: TokenId::generate(),
-            archiver: AtomicU32::new(0),
-            started: Instant::now(),
+            authority_key: setup.core.authority.public(),
+            reader_token_id: TokenId::generate(),
+            archiver_pid: AtomicU32::new(0),
+            started_at: Instant::now(),
             started_ms: wall_ms(),
             metrics: Metrics::new(),
-            replan: Notify::new(),
-            recover: Notify::new(),
+            wake_reconciler: Notify::new(),
+            wake_recovery: Notify::new(),
             is_recovery_idle: AtomicBool::new(false),
-            all_healthy: AtomicBool::new(false),
+            are_all_nodes_healthy: AtomicBool::new(false),
             wake_at: watch::Sender::new(None),
-            newest_event: watch::Sender::new(0),
-            streams: watch::Sender::new(0),
-            revision: AtomicU64::new(0),
+            newest_event_id: watch::Sender::new(0),
+            streams_version: watch::Sender::new(0),
+            nodes_revision: AtomicU64::new(0),
             key_standings: watch::Sender::default(),
-            open_entries: OpenEntries::default(),
+            open_audit_entries: OpenEntries::default(),
             ending: CancellationToken::new(),
-            fatal: OnceLock::new(),
+            fatal_error: OnceLock::new(),
         }
     }
 
-    /// Returns both clocks now.
-    pub(super) fn at(&self) -> ClockReadings {
+    /// Reads the monotonic clock and the wall clock.
+    pub(super) fn clocks(&self) -> ClockReadings {
         ClockReadings {
-            now: self.started.elapsed(),
+            now: self.started_at.elapsed(),
             wall_ms: wall_ms(),
         }
     }
@@ -117,17 +122,20 @@ impl Outside {
         effects: Vec<Effect>,
     ) -> Result<(), StoreError> {
         self.is_recovery_idle.store(false, Ordering::Relaxed);
-        let mut previous = None;
+
+        let mut previous_event = None;
         for effect in effects {
-            if matches!(
+            let may_change_nodes = matches!(
                 effect,
                 Effect::Persist(_)
                     | Effect::Event(_)
                     | Effect::PublishNodeCounts(_)
                     | Effect::NotifyStreams
-            ) {
-                self.revision.fetch_add(1, Ordering::Relaxed);
+            );
+            if may_change_nodes {
+                self.nodes_revision.fetch_add(1, Ordering::Relaxed);
             }
+
             match effect {
                 Effect::Persist(write) => {
                     store.write(&write)?;
@@ -138,24 +146,26 @@ impl Outside {
                     }
                 }
                 Effect::Event(event) => {
-                    story::log(&event, previous.as_ref());
+                    story::log(&event, previous_event.as_ref());
                     self.metrics.event(&event);
                     // `AuditedCall` stores the events that have an actor.
                     if event.actor.is_none() {
                         store.put_event(&event)?;
                     }
-                    self.newest_event.send_replace(event.id);
-                    previous = Some(event);
+                    self.newest_event_id.send_replace(event.id);
+                    previous_event = Some(event);
                 }
-                Effect::NotifyStreams => self.streams.send_modify(|version| *version += 1),
-                Effect::Replan => self.replan.notify_one(),
-                Effect::Recover => self.recover.notify_one(),
+                Effect::NotifyStreams => self.streams_version.send_modify(|version| *version += 1),
+                Effect::Replan => self.wake_reconciler.notify_one(),
+                Effect::Recover => self.wake_recovery.notify_one(),
                 Effect::WakeAt(at) => {
                     self.wake_at.send_replace(at);
                 }
                 Effect::PublishNodeCounts(counts) => {
-                    let all_healthy = counts.keys().all(|state| *state == NodeState::Healthy);
-                    self.all_healthy.store(all_healthy, Ordering::Relaxed);
+                    let are_all_nodes_healthy =
+                        counts.keys().all(|state| *state == NodeState::Healthy);
+                    self.are_all_nodes_healthy
+                        .store(are_all_nodes_healthy, Ordering::Relaxed);
                     self.metrics.nodes(&counts);
                 }
                 Effect::RecordMetric(MetricEvent::Heartbeat) => self.metrics.heartbeat(),
@@ -199,6 +209,7 @@ impl Outside {
                     (Err(_), _) => current.remove(&key),
                 };
             }
+
             let previous = std::mem::replace(standings, current);
             previous != *standings
         });

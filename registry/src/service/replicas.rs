@@ -13,8 +13,8 @@ use crate::replica;
 const LEASE_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Registry {
-    /// Fails unless this process still is the store's writer. It precedes each call that changes the runtime, which no store can
-    /// fence.
+    /// Fails unless this process is still the store's writer. Call this before each change to the
+    /// runtime, because the store cannot fence such changes.
     pub(super) async fn confirm_writer(&self) -> Result<(), ServiceError> {
         self.run(|owned, _| Ok(owned.store.confirm_writer()?)).await
     }
@@ -29,15 +29,20 @@ impl Registry {
         replica::secret(&self.0.outside.token_key)
     }
 
-    /// Passes the core the lease in the store, and has it name the newest ballot.
+    /// Passes the stored lease to the core, and updates the lease until it names the newest ballot.
     pub(crate) async fn renew_stored_lease(&self) -> Result<(), ServiceError> {
         self.run(|owned, outside| {
             loop {
-                let named = owned.store.lease()?;
-                // The guards of each write decide who holds it, so it never lapses.
-                let outcome = owned.core.lease().hold(outside.at(), Now::MAX, named);
+                let ballot_in_lease = owned.store.lease()?;
+                // The lease never expires, because the guards of each write decide who holds it.
+                let outcome = owned
+                    .core
+                    .lease()
+                    .hold(outside.clocks(), Now::MAX, ballot_in_lease);
                 match owned.settle(outside, outcome)?? {
-                    Some(wanted) if Some(wanted) != named => owned.store.set_lease(wanted)?,
+                    Some(wanted) if Some(wanted) != ballot_in_lease => {
+                        owned.store.set_lease(wanted)?;
+                    }
                     _ => return Ok(()),
                 }
             }

@@ -1,6 +1,8 @@
-//! Finds out whether `AUTHORITY_COMMAND` signs messages as long as those of a recovery, before a recovery depends on it.
+//! Finds out whether `AUTHORITY_COMMAND` signs messages as long as those of a recovery, before a
+//! recovery depends on it.
 //!
-//! A KMS or HSM takes a few kilobytes at most. It would pass every other check, and fail only after the survivors have sealed.
+//! A KMS or HSM accepts messages of a few kilobytes at most. Such a signer would pass every other
+//! check, and fail only after the surviving validators have sealed.
 
 use std::time::Duration;
 
@@ -10,34 +12,34 @@ use tokio::time::{Instant, sleep};
 use super::{Registry, ServiceError};
 use crate::signing::{SigningCommand, SigningFault};
 
-/// Interval at which the size of the chain is looked at.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which the size of the longest message to sign is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A signer that has failed is probed again after this long: the operator may have replaced it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The outcome of a probe.
-enum Probed {
+enum ProbeOutcome {
     Signs,
-    /// It signs a short message, but not this one.
+    /// The signer signs a short message, but not one of the probed size.
     Refuses(SigningFault),
-    /// It signs nothing, which has a condition of its own.
+    /// The signer signs nothing, which is reported as a separate condition.
     IsDown,
 }
 
-async fn probe(command: &SigningCommand, bytes: usize) -> Probed {
-    let (long, short) = (
-        SignedDirective::probe_bytes(bytes),
-        SignedDirective::probe_bytes(0),
-    );
+async fn probe(command: &SigningCommand, bytes: usize) -> ProbeOutcome {
+    let long = SignedDirective::probe_bytes(bytes);
+    let short = SignedDirective::probe_bytes(0);
+
     if command.sign(&long).await.is_ok() {
-        return Probed::Signs;
+        return ProbeOutcome::Signs;
     }
     if command.sign(&short).await.is_err() {
-        return Probed::IsDown;
+        return ProbeOutcome::IsDown;
     }
-    // The first failure may have been the end of an outage.
-    let again = command.sign(&long).await;
-    again.map_or_else(Probed::Refuses, |_| Probed::Signs)
+
+    // Try the long message again, because the first attempt may have hit the end of an outage.
+    let retried = command.sign(&long).await;
+    retried.map_or_else(ProbeOutcome::Refuses, |_| ProbeOutcome::Signs)
 }
 
 /// Probes at the start and whenever the chain grows, until the registry ends.
@@ -47,28 +49,34 @@ pub async fn run(registry: Registry, command: SigningCommand) {
 }
 
 async fn watch(registry: &Registry, command: &SigningCommand) -> Result<(), ServiceError> {
-    // The largest size that was signed, and the last one that was not, with the time.
-    let (mut signed, mut failed) = (0, None::<(usize, Instant)>);
+    let mut largest_signed_bytes = 0;
+    // The size of the last probe that failed, and when it failed.
+    let mut last_failure: Option<(usize, Instant)> = None;
+
     loop {
-        let needed = registry.with_core(|core, _| core.signing().longest_message_size());
-        let needed = needed.await?.unwrap_or(0);
-        let is_known =
-            |(bytes, at): (usize, Instant)| bytes == needed && at.elapsed() < RETRY_INTERVAL;
-        if needed <= signed {
-            if failed.take().is_some() {
+        let needed_bytes = registry
+            .with_core(|core, _| core.signing().longest_message_size())
+            .await?
+            .unwrap_or(0);
+        let is_recent_failure_of_same_size = |(bytes, failed_at): (usize, Instant)| {
+            bytes == needed_bytes && failed_at.elapsed() < RETRY_INTERVAL
+        };
+
+        if needed_bytes <= largest_signed_bytes {
+            if last_failure.take().is_some() {
                 report(registry, None).await?;
             }
-        } else if !failed.is_some_and(is_known) {
-            match probe(command, needed).await {
-                Probed::Signs => signed = needed,
-                Probed::Refuses(fault) => {
-                    failed = Some((needed, Instant::now()));
-                    report(registry, Some((needed, Notice::from(&fault)))).await?;
+        } else if !last_failure.is_some_and(is_recent_failure_of_same_size) {
+            match probe(command, needed_bytes).await {
+                ProbeOutcome::Signs => largest_signed_bytes = needed_bytes,
+                ProbeOutcome::Refuses(fault) => {
+                    last_failure = Some((needed_bytes, Instant::now()));
+                    report(registry, Some((needed_bytes, Notice::from(&fault)))).await?;
                 }
-                Probed::IsDown => failed = Some((needed, Instant::now())),
+                ProbeOutcome::IsDown => last_failure = Some((needed_bytes, Instant::now())),
             }
         }
-        sleep(INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

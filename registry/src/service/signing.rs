@@ -1,7 +1,9 @@
-//! What leaves the registry is signed by the operator's program where the authority key lies elsewhere.
+//! Signs outgoing messages with the operator's program, if the authority key is not in this
+//! process.
 //!
-//! The core has decided before, under the lock; nothing here holds it while the program runs. So a slow or failing program delays
-//! what is sent, and `/status` says so; heartbeats, restarts of nodes and everything else go on.
+//! The core makes its decision first, under the lock, and the lock is never held while the program
+//! runs. So a slow or failing program only delays signed messages, which `/status` shows.
+//! Heartbeats, restarts of nodes and everything else continue.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -18,11 +20,11 @@ use tokio::time::sleep;
 use super::{Registry, ServiceError};
 use crate::signing::SigningCommand;
 
-/// Most directives that are signed at once: each takes a process, and more would have to wait for the processors. Records wait for
-/// none of them.
-pub(super) const SIGNATURES_AT_ONCE: usize = 4;
+/// The maximum number of directives that are signed at once. Each takes a process, and more would
+/// only compete for the CPUs. Epoch records are exempt from this limit.
+pub(super) const MAX_CONCURRENT_SIGNATURES: usize = 4;
 /// Pause before the program is asked again after a fault.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Registry {
     /// Asks the program once. Returns `None` when it does not sign, which `/status` shows.
@@ -36,8 +38,15 @@ impl Registry {
             () = self.ending().cancelled() => return Err(ServiceError::Ending),
             result = command.sign(message) => result,
         };
-        let fails = &self.0.outside.signing_fails;
-        if fails.swap(result.is_err(), Ordering::Relaxed) != result.is_err() {
+
+        // Report only changes between working and failing, not every attempt.
+        let is_failing = result.is_err();
+        let was_failing = self
+            .0
+            .outside
+            .is_signing_failing
+            .swap(is_failing, Ordering::Relaxed);
+        if was_failing != is_failing {
             let fault = result.as_ref().err();
             match fault {
                 Some(fault) => tracing::warn!("cannot sign for the authority: {fault}"),
@@ -54,50 +63,57 @@ impl Registry {
     }
 
     /// Waits before the program is asked again.
-    async fn pause(&self) -> Result<(), ServiceError> {
+    async fn pause_before_retry(&self) -> Result<(), ServiceError> {
         tokio::select! {
             biased;
             () = self.ending().cancelled() => Err(ServiceError::Ending),
-            () = sleep(RETRY) => Ok(()),
+            () = sleep(RETRY_INTERVAL) => Ok(()),
         }
     }
 
-    /// Has directives signed, where the core could not. Fails only when the registry ends.
+    /// Signs directives with the operator's program, if there is one. Retries until all are signed,
+    /// and fails only when the registry ends.
     pub(super) async fn sign_directives(
         &self,
         directives: &mut [SignedDirective],
     ) -> Result<(), ServiceError> {
         let outside = &self.0.outside;
-        let Some(command) = &outside.signing else {
+        let Some(command) = &outside.signing_command else {
             return Ok(());
         };
         for directive in directives {
-            let (signable, to) = (directive.signable(), directive.recipient_key);
+            let signable = directive.signable();
+            let recipient = directive.recipient_key;
             directive.signature = loop {
-                // Asked again after each refusal, which a change of the form may end.
-                let form = self.run(move |owned, _| Ok(owned.core.signing().directive_form(&to)));
+                // Look up the form (whole message or short form) for each attempt, because a
+                // program that refused one form may accept the other.
+                let form =
+                    self.run(move |owned, _| Ok(owned.core.signing().directive_form(&recipient)));
                 let message = signable.clone().bytes(form.await?);
-                let place = outside.signing_places.acquire().await;
+
+                let permit = outside.signing_permits.acquire().await;
                 let signature = self.signature(command, &message).await?;
-                drop(place);
+                drop(permit);
+
                 match signature {
                     Some(signature) => break signature,
-                    None => self.pause().await?,
+                    None => self.pause_before_retry().await?,
                 }
             };
         }
         Ok(())
     }
 
-    /// Adds the authority's signature to the refusal of a process. Without one the process is refused as well, but does not end:
-    /// it asks again. A hold gets its signature here too.
-    pub(super) async fn with_proof(
+    /// Adds the authority's signature to the answer to a registration, if that answer refuses the
+    /// process or contains a hold (an order not to vote). If signing fails, a refused process is
+    /// still refused, but asks again instead of exiting.
+    pub(super) async fn sign_refusal_or_hold(
         &self,
         answer: Result<RegisterResponse, ServiceError>,
         key: PublicKey,
         process: ProcessId,
     ) -> Result<RegisterResponse, ServiceError> {
-        let Some(command) = &self.0.outside.signing else {
+        let Some(command) = &self.0.outside.signing_command else {
             return answer;
         };
         match answer {
@@ -126,7 +142,7 @@ impl Registry {
         key: PublicKey,
         process: ProcessId,
     ) -> Result<(), ServiceError> {
-        let Some(command) = &self.0.outside.signing else {
+        let Some(command) = &self.0.outside.signing_command else {
             return Ok(());
         };
 
@@ -142,7 +158,7 @@ impl Registry {
             .await
     }
 
-    /// Has each record signed that waits for it, until the registry ends.
+    /// Signs each epoch record that awaits a signature, until the registry ends.
     pub async fn sign_records(self, command: SigningCommand) {
         let mut changed = self.streams_changed();
         loop {
@@ -154,15 +170,15 @@ impl Registry {
                 biased;
                 () = self.ending().cancelled() => return,
                 changed = changed.changed() => if changed.is_err() { return },
-                () = sleep(RETRY) => {}
+                () = sleep(RETRY_INTERVAL) => {}
             }
         }
     }
 
-    /// Has the record signed that waits for it, if there is one.
+    /// Signs the epoch record that awaits a signature, if there is one.
     async fn sign_record(&self, command: &SigningCommand) -> Result<(), ServiceError> {
-        let unsigned =
-            self.run(|owned, outside| Ok(owned.core.signing().unsigned_record(outside.at().now)));
+        let unsigned = self
+            .run(|owned, outside| Ok(owned.core.signing().unsigned_record(outside.clocks().now)));
         let Some((number, message)) = unsigned.await? else {
             return Ok(());
         };
@@ -171,7 +187,7 @@ impl Registry {
                 self.input(move |core, at| core.signing().add_signature(at, number, signature))
                     .await
             }
-            None => self.pause().await,
+            None => self.pause_before_retry().await,
         }
     }
 }

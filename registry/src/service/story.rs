@@ -1,25 +1,27 @@
-//! Events in the log: one line for each step of a healing. Lines that repeat another one are marked `minor`, which the text
-//! format leaves out at the default level.
+//! Logs events, one line for each step of healing. A line that repeats another is marked `minor`,
+//! and the text format omits it at the default level.
 
 use axolotl_common::registry_api::{Event, EventKind};
 use axolotl_registry_core::types::admin_call::AdminCall;
 
-/// Returns whether another line says the same. `previous` is the event before it in the same turn.
+/// Returns whether another log line says the same as `event`. `previous` is the preceding event
+/// among the effects of the same input.
 fn is_minor(event: &Event, previous: Option<&Event>) -> bool {
-    let why = event
+    let reason_code = event
         .data
         .as_ref()
         .and_then(|data| data["why"]["code"].as_str());
     match event.code.as_str() {
-        // These follow `exited`, `healthy`, `epoch_signed`, `removal_decided` and the failure itself.
+        // These follow `exited`, `healthy`, `epoch_signed`, `removal_decided` and the failure
+        // itself.
         "back_off" | "caught_up" | "record" | "removed" | "incident_detected" => true,
         // `log_answered_call` follows, with the outcome.
         "admin_call" => true,
         // Each node repeats its report every few seconds; the recovery logs what follows from them.
         "no_blocks" | "recovery" => true,
-        "replacement" => matches!(why, Some("stopped" | "unheard")),
+        "replacement" => matches!(reason_code, Some("stopped" | "unheard")),
         "candidate" => matches!(
-            why,
+            reason_code,
             Some("starting" | "no_heartbeat_yet" | "just_caught_up" | "behind")
         ),
         "failed" => {
@@ -30,10 +32,13 @@ fn is_minor(event: &Event, previous: Option<&Event>) -> bool {
 }
 
 pub(super) fn log(event: &Event, previous: Option<&Event>) {
-    let (kind, code, message) = (event.kind.as_str(), &event.code, &event.message);
-    // Under this number GET /events and the dashboard have it.
+    let kind = event.kind.as_str();
+    let code = &event.code;
+    let message = &event.message;
+    // The event has this number in `GET /events` and on the dashboard.
     let number = event.id;
     let actor = event.actor.as_deref();
+
     let is_warning = matches!(
         event.kind,
         EventKind::Unhealthy | EventKind::Failure | EventKind::Recovery | EventKind::Warning
@@ -46,7 +51,7 @@ pub(super) fn log(event: &Event, previous: Option<&Event>) {
     }
 }
 
-/// Logs a whole entry of the audit trail, so that a collector of logs keeps what the trail drops.
+/// Logs a complete audit entry, so that a log collector keeps what the audit trail evicts.
 pub(super) fn log_answered_call(event: &Event, call: &AdminCall) {
     tracing::info!(
         event = event.kind.as_str(),

@@ -546,7 +546,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_newer_store_made_is_left_alone() {
+async fn instances_created_by_a_newer_store_are_left_alone() {
     let found = || ListedInstance {
         instance: Instance {
             node: NodeId::numbered(9),

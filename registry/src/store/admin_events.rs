@@ -1,6 +1,7 @@
 //! The stored form of the audit trail, whose entries other events never displace.
 //!
-//! They are keys of `meta`, because release 0.4 ignores unknown keys but refuses unknown tables.
+//! The entries are stored in `meta`, because release 0.4 ignores unknown keys but refuses unknown
+//! tables.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use super::{
     decode,
 };
 
-/// Start of their keys.
+/// The prefix of the entries' keys.
 pub(super) const PREFIX: &str = "admin_event/";
 
 fn key(id: u64, time: &str) -> String {
@@ -45,8 +46,9 @@ pub(super) fn write(batch: &mut Batch, change: &AuditTrailChange) {
 
 /// Returns administrative and other events after `id`, oldest first, at most `limit`.
 pub(crate) fn merged_after(store: &Store, id: u64, limit: usize) -> Result<Vec<Event>, StoreError> {
-    let own = entries(store, id.saturating_add(1)).take(limit);
-    let mut events = own.collect::<Result<Vec<_>, _>>()?;
+    let mut events = entries(store, id.saturating_add(1))
+        .take(limit)
+        .collect::<Result<Vec<_>, _>>()?;
     events.extend(store.events_after(id, limit)?);
     events.sort_by_key(|event| event.id);
     events.truncate(limit);

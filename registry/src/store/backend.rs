@@ -36,7 +36,8 @@ pub(super) type Entry = (Vec<u8>, Vec<u8>);
 /// Entries in the order of their keys.
 pub(super) type Entries<'a> = Box<dyn DoubleEndedIterator<Item = Result<Entry, StoreError>> + 'a>;
 
-/// Changes that take effect together. `None` removes a key; a later change of a key replaces an earlier one.
+/// Changes that take effect together. `None` removes a key; a later change of a key replaces an
+/// earlier one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batch(pub(super) BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>);
 
@@ -67,12 +68,13 @@ pub(super) enum Durability {
     Soon,
 }
 
-/// A database with one writer, which may therefore check a value and then write without a transaction.
+/// A database with one writer, which may therefore check a value and then write without a
+/// transaction.
 pub(super) trait Backend: Debug + Send + Sync {
     /// Returns where the database is, for messages.
     fn location(&self) -> String;
 
-    /// Whether a writer can lose its place to another one while it still runs.
+    /// Returns whether another process can take over as the writer while this one still runs.
     fn is_shared(&self) -> bool;
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;

@@ -1,8 +1,9 @@
 //! The whole store as one value, for back-ups.
 //!
-//! A copy lacks the newest start: that of the registry that it was taken from. Nodes have met that start, so that they
-//! refuse a registry on the copy until an operator has it take over. Without that, a copy that is started beside its
-//! living original would fence it out, and two registries could sign records of one number.
+//! A copy omits the newest registry start, which is that of the registry it was taken from. Nodes
+//! have accepted that start, so they refuse a registry that runs on the copy until an operator
+//! orders a takeover. Otherwise a copy that is started beside its running original would fence the
+//! original out, and two registries could sign epoch records with the same number.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -16,7 +17,7 @@ use serde_json::value::RawValue;
 use strum::VariantArray;
 
 use super::{
-    APPOINTMENT, FORMAT, LEASE, LEDGER, Store, StoreError, UNFINISHED,
+    APPOINTMENT, BALLOT_STATE_KEY, FORMAT, LEASE, Store, StoreError, UNFINISHED,
     backend::{Batch, Table},
     decode,
     writes::start_key,
@@ -38,8 +39,11 @@ pub struct StoreCopy {
 impl StoreCopy {
     /// Returns the stored appointment.
     pub fn appointment(&self) -> Result<Option<Box<Appointment>>, StoreError> {
-        let mut meta = self.trees.get("meta").into_iter().flatten();
-        meta.find(|(key, _)| *key == hex::encode(APPOINTMENT))
+        self.trees
+            .get("meta")
+            .into_iter()
+            .flatten()
+            .find(|(key, _)| *key == hex::encode(APPOINTMENT))
             .map(|(_, value)| decode("meta", value.get().as_bytes()))
             .transpose()
     }
@@ -60,12 +64,13 @@ impl StoreCopy {
             let mut trail_bytes = 0;
 
             meta.reverse();
+            // The reversed order puts the newest audit entries first, so they get the space.
             meta.retain(|(key, value)| {
-                let is_of_trail = key.starts_with(&prefix);
-                if is_of_trail {
+                let is_audit_entry = key.starts_with(&prefix);
+                if is_audit_entry {
                     trail_bytes += key.len() + value.get().len();
                 }
-                !is_of_trail || trail_bytes <= max_trail_bytes
+                !is_audit_entry || trail_bytes <= max_trail_bytes
             });
             meta.reverse();
         }
@@ -83,10 +88,11 @@ impl Store {
         let starts = self.all(Table::Starts, StoredRegistryStart::start)?;
         if let Some(newest) = starts.into_keys().next_back() {
             content.remove(Table::Starts, start_key(newest));
-            if let Some(ledger) = self.get_meta::<RecoveryBallotState>(LEDGER)? {
-                content.put_meta(LEDGER, &ledger.without_start(newest));
+            if let Some(ballot_state) = self.get_meta::<RecoveryBallotState>(BALLOT_STATE_KEY)? {
+                content.put_meta(BALLOT_STATE_KEY, &ballot_state.without_start(newest));
             }
         }
+
         let mut trees = BTreeMap::<String, Entries>::new();
         for ((table, key), value) in content.0 {
             if let Some(value) = value {
@@ -101,7 +107,8 @@ impl Store {
         })
     }
 
-    /// Makes a store in `dir` from a copy. A call that was interrupted is repeated from its start.
+    /// Creates a store in `dir` from a copy. An interrupted restore can be repeated, and starts
+    /// over.
     ///
     /// # Errors
     /// When there is a store, this program does not know the copy's layout, or the disk fails.
@@ -114,7 +121,9 @@ impl Store {
                 starts: store.backend.len(Table::Starts),
             });
         }
-        // Otherwise a failed restore would leave an empty store, on which a registry starts.
+
+        // Mark the store as unfinished first. Otherwise a failed restore would leave an empty
+        // store, on which a registry would start.
         store.put_meta("format", &UNFINISHED)?;
         store.fill(copy)
     }
@@ -125,8 +134,10 @@ impl Store {
     /// When this program does not know the copy's layout, or the store fails.
     pub fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
+
         let mut content = Batch::default();
-        let (mut has_chain, mut ledger) = (false, RecoveryBallotState::default());
+        let mut has_chain = false;
+        let mut ballot_state = RecoveryBallotState::default();
         for (name, entries) in &copy.trees {
             let unknown = || StoreError::UnknownEntry { tree: name.clone() };
             let table: Table = name.parse().map_err(|_| unknown())?;
@@ -134,15 +145,16 @@ impl Store {
                 let key = hex::decode(key).map_err(|_| unknown())?;
                 let value = value.get().as_bytes();
                 has_chain |= table == Table::Meta && key == b"genesis";
-                if table == Table::Meta && key == LEDGER.as_bytes() {
-                    ledger = decode("meta", value)?;
+                if table == Table::Meta && key == BALLOT_STATE_KEY.as_bytes() {
+                    ballot_state = decode("meta", value)?;
                 }
                 content.put_raw(table, key, value.to_vec());
             }
         }
+
         if has_chain {
-            ledger.store_provenance = StoreProvenance::Restored;
-            content.put_meta(LEDGER, &ledger);
+            ballot_state.store_provenance = StoreProvenance::Restored;
+            content.put_meta(BALLOT_STATE_KEY, &ballot_state);
         }
         content.put_meta("format", &FORMAT);
         self.replace(content)

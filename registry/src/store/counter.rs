@@ -1,7 +1,8 @@
 //! The number of durable writes to the embedded store, in a file beside it.
 //!
-//! sled silently drops every write from the first damaged one on. The store counts its writes too, so it then is behind this file.
-//! Earlier releases advance neither count.
+//! sled silently drops every write from the first damaged one on. The store counts its writes too,
+//! so after such a loss its count is below the one in this file. Earlier releases advance neither
+//! count.
 
 use std::{
     fs::{File, OpenOptions},
@@ -10,7 +11,7 @@ use std::{
     path::Path,
 };
 
-/// The file: the number and its complement, overwritten in place.
+/// The counter file. It holds the count and its bitwise complement, and is overwritten in place.
 #[derive(Debug)]
 pub(super) struct Counter(File);
 
@@ -24,13 +25,15 @@ impl Counter {
             .truncate(false)
             .mode(0o600)
             .open(super::counter_file(dir))?;
-        // A command run by root must not lock the service out. Others cannot give files away, and need not.
+
+        // Give the file to the store's owner, so that a command run by root does not lock the
+        // service out. Ignore errors: other users cannot change a file's owner, and do not need to.
         let store = dir.metadata()?;
         let _ = fchown(&file, Some(store.uid()), Some(store.gid()));
         Ok(Self(file))
     }
 
-    /// Returns the count; 0 if the file is new or damaged, and so proves nothing.
+    /// Returns the count, or 0 if the file is new or damaged and so proves nothing.
     pub(super) fn get(&self) -> io::Result<u64> {
         let mut halves = [[0; 8]; 2];
         self.0.read_at(halves.as_flattened_mut(), 0)?;

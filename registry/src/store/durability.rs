@@ -1,10 +1,12 @@
 //! Makes sled's files durable, which its `flush` does not.
 //!
-//! sled 0.34 writes its log with `sync_file_range`, which flushes neither metadata nor the disk's cache. It puts each page above
-//! 128 KiB into a file in `blobs/` and never syncs it; recovery stops silently at an incomplete blob and drops all later writes.
+//! sled 0.34 writes its log with `sync_file_range`, which flushes neither metadata nor the disk's
+//! cache. It puts each page above 128 KiB into a file in `blobs/` and never syncs it; recovery
+//! stops silently at an incomplete blob and drops all later writes.
 //!
-//! sled deletes a superseded blob once its log has advanced by a segment, so the successor must be durable by then. Its own
-//! flusher also compacts, which would create blobs and advance the log unnoticed. [`Syncer`] takes its place.
+//! sled deletes a superseded blob once its log has advanced by a segment, so the successor must be
+//! durable by then. Its own flusher also compacts, which would create blobs and advance the log
+//! unnoticed. [`Syncer`] takes its place.
 
 use std::{
     collections::BTreeSet,
@@ -24,12 +26,12 @@ use parking_lot::Mutex;
 /// Longest delay of a write that nobody waits for.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Files with the length at which they were synced. Blobs are never modified.
-type Synced = BTreeSet<(PathBuf, u64)>;
+/// Files, each with the length at which it was synced. Blobs are never modified.
+type SyncedFiles = BTreeSet<(PathBuf, u64)>;
 
-/// Syncs the entries of `dir` that are not in `synced`, and their names.
-fn sync_new_files(dir: &Path, synced: &mut Synced) -> io::Result<()> {
-    let mut present = Synced::new();
+/// Syncs the files in `dir` that are not in `synced`, and the directory itself if there were any.
+fn sync_new_files(dir: &Path, synced: &mut SyncedFiles) -> io::Result<()> {
+    let mut present = SyncedFiles::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let file = match File::open(&path) {
@@ -37,12 +39,13 @@ fn sync_new_files(dir: &Path, synced: &mut Synced) -> io::Result<()> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             file => file?,
         };
-        let found = (path, file.metadata()?.len());
-        if !synced.contains(&found) {
+        let path_and_len = (path, file.metadata()?.len());
+        if !synced.contains(&path_and_len) {
             file.sync_all()?;
         }
-        present.insert(found);
+        present.insert(path_and_len);
     }
+
     if !present.is_subset(synced) {
         File::open(dir)?.sync_all()?;
     }
@@ -50,16 +53,17 @@ fn sync_new_files(dir: &Path, synced: &mut Synced) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs whatever a killed process left in the page cache. Call it before opening: sled then writes a snapshot that refers to it.
+/// Syncs whatever a killed process left in the page cache. Call this before opening the database,
+/// because sled then writes a snapshot that refers to that data.
 pub(super) fn sync_existing(dir: &Path) -> io::Result<()> {
     [&dir.join("blobs"), dir]
         .into_iter()
         .filter(|dir| dir.exists())
-        .try_for_each(|dir| sync_new_files(dir, &mut Synced::new()))
+        .try_for_each(|dir| sync_new_files(dir, &mut SyncedFiles::new()))
 }
 
-/// Removes sled's settings file if the log was never created. sled writes the file first, in two steps, and
-/// reports the half that a crash leaves as corruption.
+/// Removes sled's settings file if the log was never created. sled writes the file first, in two
+/// steps, and reports the half that a crash leaves as corruption.
 pub(super) fn discard_unfinished_creation(dir: &Path) -> io::Result<()> {
     let settings = dir.join("conf");
     if settings.is_file() && !dir.join("db").try_exists()? {
@@ -68,8 +72,9 @@ pub(super) fn discard_unfinished_creation(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a snapshot that a crash interrupted. sled writes one at each opening under a temporary name, but takes that file for
-/// the newest snapshot and reports it as corruption. The previous snapshot and the log are intact until it is renamed.
+/// Removes a snapshot that a crash interrupted. Each time sled opens the database, it writes a
+/// snapshot under a temporary name. After a crash it mistakes that file for the newest snapshot,
+/// and reports corruption. The previous snapshot and the log stay intact until the file is renamed.
 pub(super) fn discard_unfinished_snapshots(dir: &Path) -> io::Result<()> {
     let log = dir.join("db");
     if !log.is_file() {
@@ -77,8 +82,11 @@ pub(super) fn discard_unfinished_snapshots(dir: &Path) -> io::Result<()> {
     }
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|end| end == "generating") {
-            // sled's lock. Its holder may be writing this file.
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "generating")
+        {
+            // Take sled's lock first, because a process that holds it may be writing this snapshot.
             let log = File::open(&log)?;
             match log.try_lock() {
                 Ok(()) => fs::remove_file(path).and(log.unlock())?,
@@ -91,31 +99,32 @@ pub(super) fn discard_unfinished_snapshots(dir: &Path) -> io::Result<()> {
 }
 
 #[derive(Debug)]
-struct Files {
+struct DatabaseFiles {
     db: sled::Db,
     log: File,
-    blobs: PathBuf,
-    synced: Synced,
+    blobs_dir: PathBuf,
+    synced: SyncedFiles,
     is_dirty: bool,
-    /// The first failure. It is permanent, because the kernel may drop the pages and let the next fsync succeed.
-    failure: Option<sled::Error>,
+    /// The first failure. It is permanent, because the kernel may drop the pages and let the next
+    /// fsync succeed.
+    first_failure: Option<sled::Error>,
 }
 
-impl Files {
-    fn attempt(&mut self, step: fn(&mut Self) -> sled::Result<()>) -> sled::Result<()> {
-        if self.failure.is_none() {
-            self.failure = step(self).err();
+impl DatabaseFiles {
+    fn run_unless_failed(&mut self, step: fn(&mut Self) -> sled::Result<()>) -> sled::Result<()> {
+        if self.first_failure.is_none() {
+            self.first_failure = step(self).err();
         }
-        self.failure.clone().map_or(Ok(()), Err)
+        self.first_failure.clone().map_or(Ok(()), Err)
     }
 
     fn sync_blobs(&mut self) -> sled::Result<()> {
-        Ok(sync_new_files(&self.blobs, &mut self.synced)?)
+        Ok(sync_new_files(&self.blobs_dir, &mut self.synced)?)
     }
 
     fn sync(&mut self) -> sled::Result<()> {
         self.is_dirty = false;
-        // Before the log entries that point to them.
+        // Sync the blobs before the log entries that point to them.
         self.sync_blobs()?;
         self.db.flush()?;
         Ok(self.log.sync_all()?)
@@ -125,59 +134,62 @@ impl Files {
 /// Syncs a database that was opened without sled's flusher.
 #[derive(Debug)]
 pub(super) struct Syncer {
-    files: Arc<Mutex<Files>>,
-    stop: SyncSender<()>,
-    timer: Option<JoinHandle<()>>,
+    files: Arc<Mutex<DatabaseFiles>>,
+    stop_sender: SyncSender<()>,
+    timer_thread: Option<JoinHandle<()>>,
 }
 
 impl Syncer {
     pub(super) fn start(db: sled::Db, dir: &Path) -> io::Result<Self> {
         // Opening may have created the configuration file.
         sync_existing(dir)?;
-        let files = Arc::new(Mutex::new(Files {
+        let files = Arc::new(Mutex::new(DatabaseFiles {
             db,
             log: File::open(dir.join("db"))?,
-            blobs: dir.join("blobs"),
-            synced: Synced::new(),
+            blobs_dir: dir.join("blobs"),
+            synced: SyncedFiles::new(),
             is_dirty: false,
-            failure: None,
+            first_failure: None,
         }));
-        let (stop, stopped) = mpsc::sync_channel(1);
+
+        let (stop_sender, stop_receiver) = mpsc::sync_channel(1);
         let shared = Arc::clone(&files);
-        let timer = thread::Builder::new().name("store-sync".to_owned());
-        let timer = timer.spawn(move || {
-            while stopped.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let builder = thread::Builder::new().name("store-sync".to_owned());
+        let timer_thread = builder.spawn(move || {
+            while stop_receiver.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let mut files = shared.lock();
-                // The next write reports a failure.
-                if files.is_dirty && files.attempt(Files::sync).is_err() {
+                // Stop after a failure. It is remembered, and the next write reports it.
+                if files.is_dirty && files.run_unless_failed(DatabaseFiles::sync).is_err() {
                     return;
                 }
             }
         })?;
         Ok(Self {
             files,
-            stop,
-            timer: Some(timer),
+            stop_sender,
+            timer_thread: Some(timer_thread),
         })
     }
 
     /// Makes all writes so far durable.
     pub(super) fn sync(&self) -> sled::Result<()> {
-        self.files.lock().attempt(Files::sync)
+        self.files.lock().run_unless_failed(DatabaseFiles::sync)
     }
 
-    /// Has all writes so far synced within [`SYNC_INTERVAL`]. New blobs are synced now, since they also hold older data.
+    /// Schedules a sync of all writes so far within [`SYNC_INTERVAL`]. New blobs are synced
+    /// immediately, because they also hold older data.
     pub(super) fn sync_soon(&self) -> sled::Result<()> {
         let mut files = self.files.lock();
         files.is_dirty = true;
-        files.attempt(Files::sync_blobs)
+        files.run_unless_failed(DatabaseFiles::sync_blobs)
     }
 }
 
 impl Drop for Syncer {
     fn drop(&mut self) {
-        // The thread holds the database, and with it the file lock. Both calls fail only if it has exited.
-        let _ = self.stop.send(());
-        let _ = self.timer.take().map(JoinHandle::join);
+        // Join the timer thread, because it holds the database and thus the file lock. Both calls
+        // fail only if the thread has already exited.
+        let _ = self.stop_sender.send(());
+        let _ = self.timer_thread.take().map(JoinHandle::join);
     }
 }

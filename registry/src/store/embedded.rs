@@ -23,25 +23,29 @@ use super::{
     durability::{self, Syncer},
 };
 
-/// Tree and key of the number of durable writes. It is no table, so backups and moves leave it behind.
+/// The name of both the tree and the key that hold the number of durable writes. The tree is not a
+/// [`Table`], so backups and moves leave it behind.
 const WRITES: &str = "writes";
 /// Memory that sled may use for its cache, bytes.
 const CACHE_BYTES: u64 = 2 << 20;
-/// How long a closed database may still be locked: sled's worker threads hold its file until they have finished.
+/// How long a closed database may still be locked: sled's worker threads hold its file until they
+/// have finished.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
-const UNLOCK_POLL: Duration = Duration::from_millis(5);
+const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Embedded {
     path: PathBuf,
     syncer: Syncer,
-    /// Indexed by [`Table`]; then [`WRITES`].
+    /// One tree per [`Table`], indexed by it, followed by the tree [`WRITES`].
     trees: Vec<Tree>,
     counter: Counter,
-    /// Durable writes, by the database and by the counter.
-    counts: (u64, u64),
-    /// Last, so that it is dropped after the database.
-    _closing: Closing,
+    /// The number of durable writes according to the database.
+    writes_in_database: u64,
+    /// The number of durable writes according to the counter file.
+    writes_in_counter: u64,
+    /// Declared last, so that it is dropped after the database.
+    _unlock_waiter: UnlockWaiter,
 }
 
 impl Embedded {
@@ -59,6 +63,7 @@ impl Embedded {
         durability::discard_unfinished_creation(dir).map_err(io_error)?;
         durability::discard_unfinished_snapshots(dir).map_err(io_error)?;
         durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
+
         let db = sled::Config::new()
             .path(dir)
             .cache_capacity(CACHE_BYTES)
@@ -66,32 +71,36 @@ impl Embedded {
             .flush_every_ms(None)
             .open()
             .map_err(db_error)?;
+
         let trees = Table::VARIANTS
             .iter()
             .map(|table| table.name())
             .chain([WRITES])
             .map(|name| db.open_tree(name));
         let trees: Vec<Tree> = trees.collect::<Result<_, _>>().map_err(db_error)?;
-        let found = trees[Table::VARIANTS.len()].get(WRITES).map_err(db_error)?;
-        let found = found
+
+        let writes_in_database = trees[Table::VARIANTS.len()].get(WRITES).map_err(db_error)?;
+        let writes_in_database = writes_in_database
             .and_then(|bytes| bytes.as_ref().try_into().ok())
             .map_or(0, u64::from_le_bytes);
+
         let counter = Counter::open(dir).map_err(io_error)?;
         let syncer = Syncer::start(db, dir).map_err(io_error)?;
-        sync_name(dir).map_err(io_error)?;
+        sync_parent(dir).map_err(io_error)?;
         Ok(Self {
             path: dir.to_owned(),
             syncer,
             trees,
-            counts: (found, counter.get().map_err(io_error)?),
+            writes_in_database,
+            writes_in_counter: counter.get().map_err(io_error)?,
             counter,
-            _closing: Closing(File::open(dir.join("db")).map_err(io_error)?),
+            _unlock_waiter: UnlockWaiter(File::open(dir.join("db")).map_err(io_error)?),
         })
     }
 
     /// Returns how many durable writes the database holds, and how many it should.
-    pub(super) fn counts(&self) -> (u64, u64) {
-        self.counts
+    pub(super) fn write_counts(&self) -> (u64, u64) {
+        (self.writes_in_database, self.writes_in_counter)
     }
 
     fn error(&self, source: sled::Error) -> StoreError {
@@ -108,12 +117,14 @@ pub(super) fn temporary_copy(dir: &Path) -> io::Result<TempDir> {
     if let Ok(log) = &log {
         log.try_lock_shared()?;
     }
-    let mut private = tempfile::Builder::new();
-    private.permissions(PermissionsExt::from_mode(0o700));
-    // The registry's image has no /tmp.
-    let copy = private
+
+    let mut builder = tempfile::Builder::new();
+    builder.permissions(PermissionsExt::from_mode(0o700));
+    // Fall back to the store's parent directory, because the registry's image has no /tmp.
+    let copy = builder
         .tempdir()
-        .or_else(|error| private.tempdir_in(dir.parent().ok_or(error)?))?;
+        .or_else(|error| builder.tempdir_in(dir.parent().ok_or(error)?))?;
+
     let store = super::directory(copy.path());
     copy_tree(dir, &store)?;
     if super::counter_file(dir).exists() {
@@ -132,26 +143,28 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     })
 }
 
-/// The log, whose lock is awaited on drop, so that a database can be opened right after it was closed.
+/// Waits on drop until sled has released the lock on its log file, so that a database can be
+/// reopened right after it was closed.
 #[derive(Debug)]
-struct Closing(File);
+struct UnlockWaiter(File);
 
-impl Drop for Closing {
+impl Drop for UnlockWaiter {
     #[allow(clippy::disallowed_methods, reason = "a file lock has no timed wait")]
     fn drop(&mut self) {
         let deadline = Instant::now() + UNLOCK_TIMEOUT;
         while matches!(self.0.try_lock(), Err(TryLockError::WouldBlock))
             && Instant::now() < deadline
         {
-            thread::sleep(UNLOCK_POLL);
+            thread::sleep(UNLOCK_POLL_INTERVAL);
         }
-        // Closing is not enough while a forked child has the descriptor.
+        // Unlock explicitly: closing does not release the lock while a forked child has the
+        // descriptor.
         let _ = self.0.unlock();
     }
 }
 
-/// Makes the name of a new directory durable, which takes a sync of its parent.
-fn sync_name(dir: &Path) -> io::Result<()> {
+/// Makes the entry of a new directory durable, by syncing its parent.
+fn sync_parent(dir: &Path) -> io::Result<()> {
     match dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => File::open(parent)?.sync_all(),
         None => Ok(()),
@@ -184,7 +197,7 @@ impl Backend for Embedded {
     }
 
     fn apply(&mut self, batch: Batch, durability: Durability) -> Result<(), StoreError> {
-        let count = self.counts.0.max(self.counts.1) + 1;
+        let count = self.writes_in_database.max(self.writes_in_counter) + 1;
         let applied = self.trees.as_slice().transaction(|trees| {
             if durability == Durability::Now {
                 trees[Table::VARIANTS.len()].insert(WRITES, &count.to_le_bytes())?;
@@ -198,12 +211,14 @@ impl Backend for Embedded {
             }
             Ok::<(), ConflictableTransactionError<sled::Error>>(())
         });
+
         let synced = match (applied, durability) {
             (Err(TransactionError::Abort(error) | TransactionError::Storage(error)), _) => {
                 Err(error)
             }
             (Ok(()), Durability::Now) => {
-                self.counts = (count, count);
+                self.writes_in_database = count;
+                self.writes_in_counter = count;
                 self.syncer
                     .sync()
                     .and_then(|()| Ok(self.counter.set(count)?))

@@ -115,18 +115,19 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether another process has the store.
+    /// Returns whether another process has the store.
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::Db { source, .. } if is_locked(source))
     }
 }
 
-/// Whether another process has the database. sled does not expose the kind of an error about its lock.
+/// Returns whether another process has the database. sled does not expose the kind of an error
+/// about its lock.
 fn is_locked(error: &sled::Error) -> bool {
     matches!(error, sled::Error::Io(error) if error.kind() == std::io::ErrorKind::WouldBlock || error.to_string().contains("could not acquire lock"))
 }
 
-/// Returns what a person might do about a fault of the database.
+/// Returns the remedy to append to the message of a database error, if there is one.
 fn hint(error: &sled::Error) -> &'static str {
     match error {
         error if is_locked(error) => {

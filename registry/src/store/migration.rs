@@ -1,6 +1,7 @@
 //! Migrates format 1, of release 6eadb4c. Format 2 was never released.
 //!
-//! Only `nodes` and `managed` differ. They change in one transaction with the version, so a crash leaves either format intact.
+//! Only `nodes` and `managed` differ. They change in one transaction with the version, so a crash
+//! leaves either format intact.
 
 use axolotl_registry_core::{
     instance::StoredManagedNode,
@@ -26,6 +27,7 @@ pub(super) fn migrate(store: &mut Store) -> Result<(), StoreError> {
     let managed = store.backend.range(Table::Managed, &[]);
     let managed: Vec<_> = managed.collect::<Result<_, _>>()?;
     let is_managed = |label: &str| managed.iter().any(|(key, _)| key == label.as_bytes());
+
     let mut batch = Batch::default();
     convert_table::<NodeRecord>(store, Table::Nodes, &mut batch, |fields| {
         convert_node(fields, is_managed);
@@ -53,7 +55,8 @@ fn convert_table<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-/// A node that is neither managed nor named by an epoch stays unapproved: it only showed the join token.
+/// Converts a node record. A node that is neither managed nor named by an epoch stays unapproved,
+/// because it has only presented the join token.
 fn convert_node(fields: &mut Fields, is_managed: impl Fn(&str) -> bool) {
     let text = |name| fields.get(name).and_then(Value::as_str);
     // Format 1 named the instance only where it differed from the node's label.
@@ -63,10 +66,10 @@ fn convert_node(fields: &mut Fields, is_managed: impl Fn(&str) -> bool) {
     convert_text(fields, "leaving", str::to_lowercase);
 }
 
-/// Format 1 stored reasons as sentences.
+/// Converts the record of a managed node, whose reasons format 1 stored as sentences.
 fn convert_managed(fields: &mut Fields) {
-    convert_text(fields, "stopped", stop);
-    convert_text(fields, "removing", removal);
+    convert_text(fields, "stopped", parse_stop_reason);
+    convert_text(fields, "removing", parse_removal_reason);
 }
 
 fn convert_text<T: Serialize>(fields: &mut Fields, name: &str, convert: fn(&str) -> T) {
@@ -75,7 +78,7 @@ fn convert_text<T: Serialize>(fields: &mut Fields, name: &str, convert: fn(&str)
     }
 }
 
-fn stop(stored: &str) -> DeliberateStop {
+fn parse_stop_reason(stored: &str) -> DeliberateStop {
     match stored {
         "drained by the operator" => DeliberateStop::Drained,
         "it was removed by hand" => DeliberateStop::Removed,
@@ -84,11 +87,13 @@ fn stop(stored: &str) -> DeliberateStop {
     }
 }
 
-fn removal(stored: &str) -> RemovalReason {
+fn parse_removal_reason(stored: &str) -> RemovalReason {
     match stored.split_once(": ").unwrap_or((stored, "")) {
         ("it is not needed", _) => RemovalReason::Surplus,
         ("deleted by the operator", _) => RemovalReason::Deleted,
-        ("it does not vote, and it was stopped", how) => RemovalReason::Stopped(stop(how)),
+        ("it does not vote, and it was stopped", how) => {
+            RemovalReason::Stopped(parse_stop_reason(how))
+        }
         // The failure detector's free text.
         _ => RemovalReason::Silent,
     }

@@ -1,9 +1,10 @@
 //! The stored form of epoch records.
 //!
-//! The record that raises the chain's oldest release is stored from the moment when it is proposed,
-//! and stays there if it is withdrawn. An older release cannot read it, and must still open the
-//! store until the record is in force. So that release gets a stand-in, which changes nothing and
-//! has expired, and the real record lies in a field that it ignores.
+//! The record that raises the chain's oldest supported release is stored as soon as it is proposed,
+//! and stays in the store if it is withdrawn. An older release cannot read that record, but must
+//! still be able to open the store until the record is in force. So the older release sees a
+//! stand-in, which changes nothing and has expired, while the real record is in a field that the
+//! older release ignores.
 
 use axolotl_common::{Epoch, EpochRecord, SignedRecord, membership::RecordKind, owners::Ownership};
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,7 @@ impl StoredRecord {
 }
 
 /// Returns a record that only keeps the number of `signed` from being used again. Its signature
-/// does not fit, so no node accepts it.
+/// is invalid, so no node accepts it.
 fn stand_in(signed: &SignedRecord) -> SignedRecord {
     let real = &signed.record;
     let ownership = real.ownership.as_deref().map(|ownership| Ownership {

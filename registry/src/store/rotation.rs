@@ -1,7 +1,8 @@
 //! Gives the store of a stopped registry another authority key, in one batch.
 //!
-//! Starts, ballots and provenance stay. So nodes judge the next start like any restart: they accept it only if the store lists the
-//! last start that they met, and an old copy gains nothing from an appointment.
+//! Registry starts, ballots and provenance are kept. So nodes judge the next start like any
+//! restart: they accept it only if the store lists the last start that they accepted. An old copy
+//! of the store therefore gains nothing from an appointment.
 
 use std::collections::BTreeSet;
 
@@ -71,8 +72,9 @@ pub struct Installed {
 
 /// Makes the appointed key the store's authority. Returns `false` if it already is.
 ///
-/// The caller writes in place of a stopped replica, whose `witness` has just observed the store. Like the first write of a term, this
-/// one makes other witnesses trust the lease, so the lease stays only if that witness vouches for it.
+/// The caller writes in place of a stopped replica, whose `witness` has just observed the store.
+/// Like the first write of a term, this write makes other witnesses trust the lease. So the lease
+/// is kept only if `witness` vouches for it.
 pub fn rotate(
     store: &mut Store,
     new: &Appointment,
@@ -104,6 +106,7 @@ fn prepare(
     let stored = store.load()?;
     let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
     let document = genesis.read()?;
+
     let authorities = document.axolotl().authorities();
     let in_force = stored.epoch_records.get(&stored.epoch_state.in_force);
     let owners = in_force
@@ -111,64 +114,69 @@ fn prepare(
         .record
         .ownership
         .as_deref();
-    if new.is_padded()
-        || authorities
+    let is_approved = !new.is_padded()
+        && authorities
             .appointed_authority(&document.chain(), owners, Some(new))
-            .is_none()
-    {
+            .is_some();
+    if !is_approved {
         return Err(RotationError::NotApproved);
     }
 
-    let shared = store.appointment()?;
+    // Collect every generation and key that the authority has had.
+    let stored_appointment = store.appointment()?;
     let own = installed.appointment.as_deref();
-    let known: Vec<&Appointment> = stored
+    let known_appointments: Vec<&Appointment> = stored
         .epoch_records
         .values()
         .filter_map(|signed| signed.appointment.as_deref())
-        .chain(shared.as_deref())
+        .chain(stored_appointment.as_deref())
         .chain(own.filter(|own| Some(own.authority_key) == stored.authority_key))
         .collect();
-    let generation = known
+    let highest_generation = known_appointments
         .iter()
         .map(|old| old.authority_generation)
         .max()
         .unwrap_or(0);
-    let mut used: BTreeSet<PublicKey> = store.get_meta(RETIRED)?.unwrap_or_default();
-    used.extend(
-        known
+    let mut used_keys: BTreeSet<PublicKey> = store.get_meta(RETIRED)?.unwrap_or_default();
+    used_keys.extend(
+        known_appointments
             .iter()
             .map(|old| old.authority_key)
             .chain(authorities.first_authority_key)
             .chain(stored.authority_key),
     );
+
     if let Some(key) = installed
         .key
-        .filter(|key| *key != new.authority_key && !used.contains(key))
+        .filter(|key| *key != new.authority_key && !used_keys.contains(key))
     {
         return Err(RotationError::ForeignKey(key));
     }
-    if stored.authority_key == Some(new.authority_key) && new.authority_generation == generation {
+
+    let is_in_force = stored.authority_key == Some(new.authority_key)
+        && new.authority_generation == highest_generation;
+    if is_in_force {
         return Ok(None);
     }
-    if new.authority_generation <= generation {
-        return Err(RotationError::NotNewer(generation));
+
+    if new.authority_generation <= highest_generation {
+        return Err(RotationError::NotNewer(highest_generation));
     }
-    if used.contains(&new.authority_key) {
+    if used_keys.contains(&new.authority_key) {
         return Err(RotationError::UsedKey(new.authority_key));
     }
-    check_at_rest(&stored)?;
-    Ok(Some(changes(&stored, new, &used)))
+    check_no_change_in_progress(&stored)?;
+    Ok(Some(changes(&stored, new, &used_keys)))
 }
 
-fn check_at_rest(stored: &StoreContents) -> Result<(), RotationError> {
-    if stored.ballot_state.current_attempt.is_some()
-        || stored
-            .ballot_state
-            .seal_epoch_of_abandoned_attempt
-            .is_some()
-    {
+fn check_no_change_in_progress(stored: &StoreContents) -> Result<(), RotationError> {
+    let ballots = &stored.ballot_state;
+    let is_recovering =
+        ballots.current_attempt.is_some() || ballots.seal_epoch_of_abandoned_attempt.is_some();
+    if is_recovering {
         return Err(RotationError::Recovering);
     }
+
     stored
         .epoch_state
         .pending
@@ -180,7 +188,8 @@ fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicK
     batch.put_meta("authority", &new.authority_key);
     batch.put_meta(APPOINTMENT, new);
     batch.put_meta(RETIRED, retired);
-    // The secret of an imported join token would outlive the key.
+
+    // Replace the join token, because the secret of an imported token would outlive the old key.
     batch.put_meta("join_token", &TokenId::Issued(random_bytes()));
     for unused in stored
         .validator_tokens

@@ -6,8 +6,8 @@
 //! | `tables/TABLE/KEY/N` | chunk `N` of a value |
 //! | `journal/TABLE/KEY/N` | `+` and a chunk, or `-`: a change of a batch that is too large for one transaction |
 //!
-//! A large batch is staged in the journal, committed by a flag in the head, and then applied. A reader that finds the flag
-//! overlays the journal, and the next writer finishes applying it.
+//! A large batch is staged in the journal, committed by a flag in the head, and then applied. A
+//! reader that finds the flag overlays the journal, and the next writer finishes applying it.
 
 mod layout;
 mod writer;
@@ -43,12 +43,13 @@ pub struct Head {
     journal: bool,
     /// Number of batches that changed something.
     pub changes: u64,
-    /// The writer's lease and the last write before this one, by which a writer recognises its write after a timeout.
+    /// The writer's lease and the last write before this one, by which a writer recognises its
+    /// write after a timeout.
     after: (LeaseId, Revision),
 }
 
 impl Head {
-    /// Returns the head and the revision of the last write; defaults where there is no store.
+    /// Returns the head and the revision of the last write, or defaults if there is no store.
     pub(crate) fn read(found: &[KeyValue]) -> Result<(Self, Revision), StoreError> {
         match found.first() {
             Some(head) => Ok((decode(HEAD, &head.value)?, head.modified)),
@@ -71,7 +72,7 @@ impl Head {
     }
 }
 
-/// The tables as of one revision, and since then of this process's writes.
+/// The tables as loaded at one revision, plus this process's writes since then.
 #[derive(Debug)]
 pub struct SharedTables {
     etcd: Etcd,
@@ -79,17 +80,18 @@ pub struct SharedTables {
     position: StorePosition,
     mirror: Tables,
     /// Committed changes that are only in the journal.
-    unapplied: Changes,
+    unapplied_changes: Changes,
     writer: Option<Writer>,
     /// Whether each batch starts a new history.
-    supersedes: bool,
+    starts_new_history: bool,
     /// Transactions left before a test interrupts the writer.
     #[cfg(test)]
-    budget: Option<u64>,
+    transactions_until_failure: Option<u64>,
 }
 
 impl SharedTables {
-    /// Reads the store with one linearizable transaction. It is read-only until [`Self::written_by`].
+    /// Reads the store with one linearizable transaction. It is read-only until
+    /// [`Self::written_by`].
     ///
     /// Boxed, so that it is compiled here and not in the caller.
     pub fn load(etcd: &Etcd) -> BoxFuture<'_, Result<Self, StoreError>> {
@@ -100,20 +102,22 @@ impl SharedTables {
         let reads = [Op::get(HEAD), Op::list(TABLES), Op::list(JOURNAL)];
         let (cluster, [head, tables, journal]) = etcd.read_large(reads).await?;
         let (head, last_write) = Head::read(&head)?;
-        let unapplied = match head.journal {
-            true => layout::unstage(journal),
-            false => Changes::new(),
+        let unapplied_changes = if head.journal {
+            layout::unstage(journal)
+        } else {
+            Changes::new()
         };
+
         Ok(Self {
             etcd: etcd.clone(),
             head,
             position: head.position(cluster, last_write),
-            mirror: layout::assemble(tables, &unapplied)?,
-            unapplied,
+            mirror: layout::assemble(tables, &unapplied_changes)?,
+            unapplied_changes,
             writer: None,
-            supersedes: false,
+            starts_new_history: false,
             #[cfg(test)]
-            budget: None,
+            transactions_until_failure: None,
         })
     }
 
@@ -131,12 +135,12 @@ impl SharedTables {
         }
     }
 
-    /// Makes each batch, once it is committed, start a new history that supersedes what replicas have witnessed. The first one must
-    /// drop the lease.
+    /// Makes each batch, once it is committed, start a new history that supersedes what replicas
+    /// have witnessed. The first batch must drop the lease.
     #[must_use]
     pub fn superseding(self) -> Self {
         Self {
-            supersedes: true,
+            starts_new_history: true,
             ..self
         }
     }
@@ -144,14 +148,14 @@ impl SharedTables {
     /// Makes every transaction after this many fail.
     #[cfg(test)]
     pub(super) fn failing_after(mut self, transactions: u64) -> Self {
-        self.budget = Some(transactions);
+        self.transactions_until_failure = Some(transactions);
         self
     }
 
     fn commit(&mut self, ops: Vec<Op>) -> Result<(), StoreError> {
         #[cfg(test)]
-        if let Some(left) = &mut self.budget {
-            *left = left.checked_sub(1).ok_or(StoreError::Deposed)?;
+        if let Some(remaining) = &mut self.transactions_until_failure {
+            *remaining = remaining.checked_sub(1).ok_or(StoreError::Deposed)?;
         }
         let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
         self.position = writer.commit(
@@ -168,11 +172,12 @@ impl SharedTables {
         if !self.head.journal {
             return Ok(());
         }
-        for ops in layout::transactions(layout::applying(&self.unapplied)) {
+        for ops in layout::transactions(layout::applying(&self.unapplied_changes)) {
             self.commit(ops)?;
         }
+
         self.head.journal = false;
-        self.unapplied.clear();
+        self.unapplied_changes.clear();
         self.commit(vec![Op::delete_all(JOURNAL)])
     }
 
@@ -181,7 +186,7 @@ impl SharedTables {
         let change = |name: &str| batch.0.get(&(Table::Meta, name.as_bytes().to_vec()));
         let mut head = self.head;
         head.changes += u64::from(!batch.0.is_empty());
-        if self.supersedes {
+        if self.starts_new_history {
             head.created_ms = wall_ms().max(head.created_ms + 1);
         }
         if let Some(format) = change("format") {
@@ -226,23 +231,27 @@ impl Backend for SharedTables {
         self.finish_journal()?;
         let head = self.head_after(&batch)?;
         let changes = layout::changes(&batch, |table, key| self.value(table, key).map(Vec::len));
-        let mut direct = layout::transactions(layout::applying(&changes));
-        if direct.len() <= 1 {
+
+        let mut direct_transactions = layout::transactions(layout::applying(&changes));
+        if direct_transactions.len() <= 1 {
             self.head = head;
-            self.commit(direct.pop().unwrap_or_default())?;
+            self.commit(direct_transactions.pop().unwrap_or_default())?;
         } else {
-            // An earlier term may have left a part of a batch.
+            // Clear the journal first, because an earlier term may have left part of a batch in it.
             self.commit(vec![Op::delete_all(JOURNAL)])?;
             for ops in layout::transactions(layout::staging(&changes)) {
                 self.commit(ops)?;
             }
+
+            // Setting the flag in the head commits the whole journal atomically.
             self.head = Head {
                 journal: true,
                 ..head
             };
-            self.unapplied = changes;
+            self.unapplied_changes = changes;
             self.commit(Vec::new())?;
         }
+
         for ((table, key), value) in batch.0 {
             let entries = self.mirror.entry(table).or_default();
             match value {

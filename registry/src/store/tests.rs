@@ -248,7 +248,7 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
 }
 
 #[test]
-fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
+fn a_takeover_adds_foreign_starts_and_keeps_the_stores_own() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let own = begin_start(&mut store, StartId([1; 16]), 5).start();

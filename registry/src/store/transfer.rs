@@ -6,8 +6,9 @@
 //! | 2. disable | moved, with the id | |
 //! | 3. enable | | enabled |
 //!
-//! An interrupted move is repeated. After step 2 only the target with the id can be enabled, so a disabled source never yields a
-//! second store. The target keeps the newest start, and nodes accept it without a take-over.
+//! An interrupted move can be repeated. After step 2 only the target with the move's id can be
+//! enabled, so a disabled source never yields a second store. The target keeps the newest registry
+//! start, so nodes accept it without a takeover.
 
 use axolotl_common::crypto::random_bytes;
 
@@ -21,24 +22,30 @@ pub fn transfer(source: &mut Store, target: &mut Store) -> Result<(), StoreError
     if source.format()? == Some(migration::FIRST_FORMAT) {
         migration::migrate(source)?;
     }
+
     if !source.is_moved()? {
         source.check_usable()?;
+        // A store may move back to a location that it once left.
         let is_earlier_home = target.is_moved()? && target.store_id()? == source.store_id()?;
         if !target.is_vacant()? && !is_earlier_home {
             let location = target.backend.location();
             return Err(StoreError::Occupied { location });
         }
+
+        // Steps 1 and 2: copy the content, and then disable the source.
         let id = hex::encode(random_bytes::<16>());
-        let marked = |mut batch: Batch, format: u32| {
+        let with_format_and_id = |mut batch: Batch, format: u32| {
             batch.put_meta("format", &format);
             batch.put_meta(MOVE_ID, &id);
             batch
         };
-        target.replace(marked(source.content()?, UNFINISHED))?;
-        source.commit(marked(Batch::default(), MOVED))?;
+        target.replace(with_format_and_id(source.content()?, UNFINISHED))?;
+        source.commit(with_format_and_id(Batch::default(), MOVED))?;
     }
-    let id = |store: &Store| store.get_meta::<String>(MOVE_ID);
-    if id(target)? != id(source)? {
+
+    // Step 3: enable the target. If the source was moved elsewhere, fail with its error instead.
+    let move_id = |store: &Store| store.get_meta::<String>(MOVE_ID);
+    if move_id(target)? != move_id(source)? {
         return source.check_usable();
     }
     if target.format()? == Some(UNFINISHED) {

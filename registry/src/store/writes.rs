@@ -7,7 +7,7 @@ use axolotl_registry_core::{
 };
 
 use super::{
-    EPOCH_END, LEDGER, Store, StoreError, admin_events,
+    BALLOT_STATE_KEY, EPOCH_END_PREFIX, Store, StoreError, admin_events,
     backend::{Batch, Table},
     decode, records,
 };
@@ -15,18 +15,18 @@ use super::{
 /// Returns the changes that a write makes to the store.
 pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, StoreError> {
     let mut batch = Batch::default();
-    let once = |table, key: &[u8], name| match store.backend.get(table, key)? {
+    let ensure_absent = |table, key: &[u8], name| match store.backend.get(table, key)? {
         Some(_) => Err(StoreError::from(StoreWriteRefusal::WrittenOnce(name))),
         None => Ok(()),
     };
     match write {
         StoreWrite::Start(start) => batch.put(Table::Starts, start_key(start.start()), start),
         StoreWrite::Authority(key) => {
-            once(Table::Meta, b"authority", "authority")?;
+            ensure_absent(Table::Meta, b"authority", "authority")?;
             batch.put_meta("authority", key);
         }
         StoreWrite::Genesis(genesis) => {
-            once(Table::Meta, b"genesis", "genesis")?;
+            ensure_absent(Table::Meta, b"genesis", "genesis")?;
             batch.put_meta("genesis", genesis);
         }
         StoreWrite::ForeignGenesis(hash) => batch.put_meta("foreign_genesis", hash),
@@ -68,7 +68,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
         StoreWrite::Endorsements(all) => batch.put_meta("endorsements", all),
         StoreWrite::AuditTrail(change) => admin_events::write(&mut batch, change),
         StoreWrite::EpochEnd(end) => {
-            batch.put_meta(&format!("{EPOCH_END}{}", end.certificate.epoch), end);
+            batch.put_meta(&format!("{EPOCH_END_PREFIX}{}", end.certificate.epoch), end);
         }
         StoreWrite::HighestCertificate(highest) => batch.put_meta("certified", highest),
         StoreWrite::Backup(backup) => batch.put_meta("backup", backup),
@@ -80,7 +80,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::Record { signed, epoch } => {
-            once(
+            ensure_absent(
                 Table::Records,
                 &records::key(signed.record.number),
                 "records",
@@ -97,41 +97,43 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
             signed,
             epoch,
         } => {
-            let ledger: RecoveryBallotState = store.get_meta(LEDGER)?.unwrap_or_default();
-            if ledger.newest() != Some(*ballot) {
+            let ballot_state: RecoveryBallotState =
+                store.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default();
+            if ballot_state.newest() != Some(*ballot) {
                 return Err(StoreWriteRefusal::OldBallot(*ballot).into());
             }
-            once(
+            ensure_absent(
                 Table::Records,
                 &records::key(signed.record.number),
                 "records",
             )?;
             records::put(&mut batch, signed, epoch.in_force);
             batch.put_meta("epoch", epoch);
-            batch.put_meta(LEDGER, &ledger.without_intent());
+            batch.put_meta(BALLOT_STATE_KEY, &ballot_state.without_intent());
         }
         StoreWrite::Signature(signed) => records::update(&mut batch, store, signed)?,
-        StoreWrite::BallotState(ledger) => batch.put_meta(LEDGER, ledger),
+        StoreWrite::BallotState(ballot_state) => batch.put_meta(BALLOT_STATE_KEY, ballot_state),
         StoreWrite::Statement(signed) => {
             batch.put(Table::Statements, signed.statement.author.0, signed);
         }
         StoreWrite::TakeOver {
             new_registry_starts: starts,
-            ballot_state: ledger,
+            ballot_state,
         } => {
             for start in starts {
                 batch.put(Table::Starts, start_key(start.start()), start);
             }
-            batch.put_meta(LEDGER, ledger);
+            batch.put_meta(BALLOT_STATE_KEY, ballot_state);
         }
     }
     Ok(batch)
 }
 
-/// Whether a restore would miss a write that is about to be made. Certificates, reports of backups and measurements of disks go
-/// on for ever on an idle chain, and are made again.
+/// Returns whether a restore would suffer from missing this write, which is about to be made.
+/// Certificates, backup reports and disk measurements do not count: even an idle chain keeps
+/// producing them, and they are produced again after a restore.
 pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
-    let is_news = |new: &NodeRecord| {
+    let differs_beyond_measurements = |new: &NodeRecord| {
         let bytes = store
             .backend
             .get(Table::Nodes, new.label.as_str().as_bytes());
@@ -140,25 +142,25 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
             .flatten()
             .and_then(|bytes| decode::<NodeRecord>("nodes", &bytes).ok());
         old.is_none_or(|old| {
-            let measured = NodeRecord {
+            let old_with_new_measurements = NodeRecord {
                 disk_growth: new.disk_growth,
                 full_history_data_bytes: new.full_history_data_bytes,
                 ..old
             };
-            measured != *new
+            old_with_new_measurements != *new
         })
     };
     match write {
         StoreWrite::Backup(_) | StoreWrite::HighestCertificate(_) | StoreWrite::EpochEnd(_) => {
             false
         }
-        StoreWrite::Nodes(records) => records.iter().any(is_news),
+        StoreWrite::Nodes(records) => records.iter().any(differs_beyond_measurements),
         StoreWrite::AuditTrail(change) => change.needs_backup,
         _ => true,
     }
 }
 
-/// Returns the key of a start; keys have the order of the counters.
+/// Returns the key of a registry start. Keys sort by start number.
 pub(super) fn start_key(start: RegistryStart) -> Vec<u8> {
     [&start.start_number.to_be_bytes()[..], &start.id.0[..]].concat()
 }

@@ -27,7 +27,7 @@ fn validators(numbers: [u64; 4]) -> Value {
 }
 
 #[test]
-fn the_codes_exist() {
+fn every_traced_code_is_a_cluster_event() {
     let of_failures = FAILED.into_iter().chain(RETURNED).chain(EPOCHS);
     for code in of_failures.chain([ADDED, SPAWNED, REMOVED, SIGNED]) {
         assert!(ClusterEvent::VARIANTS.contains(&code), "{code}");
@@ -38,7 +38,7 @@ fn the_codes_exist() {
 fn a_replacement_is_one_trace() {
     let genesis = Hash([7; 32]);
     let formed = json!({ "genesis": genesis, "validators": validators([1, 2, 3, 4]) });
-    let mut joins = Joins::default();
+    let mut joins = JoinTracker::default();
     let mut spans = Vec::new();
     for event in [
         event(1, ADDED, Some(4), Value::Null),

@@ -70,9 +70,9 @@ impl AdminInputs<'_> {
         standing: SeatApproval,
     ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
-            let decided = core.operator(out).set_approval(label, standing)?;
+            let response = core.operator(out).set_approval(label, standing)?;
             core.registrar(out).form_genesis_if_ready()?;
-            Ok(decided)
+            Ok(response)
         })
     }
 
@@ -119,8 +119,8 @@ impl AdminInputs<'_> {
             .turn(at, |core, out| core.operator(out).prune(label, force))
     }
 
-    /// `POST /upgrade`: gives every node another release, one after the other. `release` is the
-    /// requested one, as the runtime starts it.
+    /// `POST /upgrade`: upgrades the nodes one at a time. `release` is the requested release, in
+    /// the form in which the runtime starts it.
     pub fn upgrade(
         &mut self,
         at: ClockReadings,
@@ -169,9 +169,9 @@ impl AdminInputs<'_> {
     }
 
     /// Replaces the token with which any node may connect.
-    pub fn rotate_join_token(&mut self, at: ClockReadings, fresh: TokenId) -> InputOutcome<()> {
+    pub fn rotate_join_token(&mut self, at: ClockReadings, new_token: TokenId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.tokens.rotate_join_token(fresh, out);
+            core.cluster.kernel.tokens.rotate_join_token(new_token, out);
         })
     }
 
@@ -202,15 +202,17 @@ impl AdminInputs<'_> {
             .turn(at, |core, out| core.operator(out).shut_down())
     }
 
-    /// `POST /recover`. Returns the decision. `fresh` names a new start, should one be needed.
+    /// `POST /recover`. Returns the decision. `new_start_id` identifies a new start of the
+    /// registry, should one be needed.
     pub fn grant_recovery(
         &mut self,
         at: ClockReadings,
         request: &RecoverRequest,
-        fresh: StartId,
+        new_start_id: StartId,
     ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
-            core.healing(out).on_operator_decision(request, fresh)
+            core.healing(out)
+                .on_operator_decision(request, new_start_id)
         })
     }
 }

@@ -34,7 +34,8 @@ impl BackupInputs<'_> {
         }
     }
 
-    /// `POST /backup/progress`. Before the genesis there is nothing to lag behind.
+    /// `POST /backup/progress`: records how far the archive has come. Before the genesis there is
+    /// no chain that the archive could lag behind.
     pub fn report_archive_progress(
         &mut self,
         at: ClockReadings,
@@ -45,7 +46,7 @@ impl BackupInputs<'_> {
         })
     }
 
-    /// `POST /backup/disown`.
+    /// `POST /backup/disown`: gives up a timeline of the archive, so that restores skip it.
     pub fn disown(
         &mut self,
         at: ClockReadings,

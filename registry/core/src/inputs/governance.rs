@@ -25,7 +25,7 @@ pub struct GovernanceInputs<'a> {
 
 impl GovernanceInputs<'_> {
     /// `POST /forks` and `DELETE /forks`: signs a record that activates a fork of Ethereum, or
-    /// cancels that.
+    /// cancels a scheduled activation.
     pub fn change_forks(
         &mut self,
         at: ClockReadings,
@@ -43,8 +43,8 @@ impl GovernanceInputs<'_> {
         self.propose_with(at, |proposer| proposer.set_params(request))
     }
 
-    /// `DELETE /params`: signs a record that withdraws the record that waits for a block, or else
-    /// cancels the scheduled change.
+    /// `DELETE /params`: signs a record that withdraws the pending parameter record, which no block
+    /// carries yet. If none is pending, the new record cancels the scheduled change.
     pub fn cancel_params(
         &mut self,
         at: ClockReadings,
@@ -83,12 +83,12 @@ impl GovernanceInputs<'_> {
                 return Err(CallRefusal::ValidatorsChange.into());
             }
 
-            let decided = sign(&mut GovernanceProposalHandler {
+            let decision = sign(&mut GovernanceProposalHandler {
                 state: &mut core.cluster.kernel,
                 settings: &core.settings,
                 out,
             })?;
-            Ok(core.operator(out).announce_decision(&decided))
+            Ok(core.operator(out).announce_decision(&decision))
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Restoring blocks that no running node holds, from readers of the data of removed nodes.
+//! Restores blocks that no running node holds. They come from *readers*: processes that serve the
+//! blocks in the retained data of a removed node.
 
 use axolotl_common::{
     BlockRanges, NodeId,

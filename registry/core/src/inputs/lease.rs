@@ -20,8 +20,8 @@ pub struct LeaseInputs<'a> {
 
 impl LeaseInputs<'_> {
     /// Records that this start of the registry holds the lease until `until`, after which the lease
-    /// is lost. `named` is the ballot that the lease names. Returns the ballot that the next
-    /// renewal should name.
+    /// is lost. `ballot_in_lease` is the ballot (the number of a recovery attempt) that the lease
+    /// names. Returns the ballot that the next renewal should name.
     ///
     /// `until` counts from before the renewal was sent, so that a late answer does not extend the
     /// lease.
@@ -29,7 +29,7 @@ impl LeaseInputs<'_> {
         &mut self,
         at: ClockReadings,
         until: Now,
-        named: Option<Ballot>,
+        ballot_in_lease: Option<Ballot>,
     ) -> InputOutcome<Result<Option<Ballot>, CallError>> {
         self.core.turn(at, |core, out| {
             let was_lapsed = core.cluster.kernel.lease_fence(at.now).is_some();
@@ -46,18 +46,18 @@ impl LeaseInputs<'_> {
 
             let chain = core.cluster.kernel.membership.chain();
             let validators = chain.map(|chain| &chain.validators);
-            Ok(core.recovery.read_lease(validators, named))
+            Ok(core.recovery.read_lease(validators, ballot_in_lease))
         })
     }
 
     /// Records the ballot that the lease of a single machine names, and returns the ballot that it
     /// should name. From the first call on, a ballot sends no directive before the lease names it.
-    pub fn sync_local(&mut self, named: Option<Ballot>) -> Option<Ballot> {
+    pub fn sync_local(&mut self, ballot_in_lease: Option<Ballot>) -> Option<Ballot> {
         let state = &self.core.cluster.kernel;
         let validators = state.membership.chain().map(|chain| &chain.validators);
         let runs_all_validators = fences::runs_all_validators(state);
         self.core
             .recovery
-            .read_local_lease(validators, named, runs_all_validators)
+            .read_local_lease(validators, ballot_in_lease, runs_all_validators)
     }
 }

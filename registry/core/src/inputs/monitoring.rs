@@ -49,23 +49,23 @@ impl MonitoringInputs<'_> {
         control
             .replicas
             .sort_by(|one, other| one.url.cmp(&other.url));
-        self.core.reports.control = control;
+        self.core.shell_reports.control = control;
     }
 
     /// Records the running nodes that were started with other settings than the current ones.
     pub fn set_stale_nodes(&mut self, mut nodes: Vec<NodeId>) {
         nodes.sort_by_key(|node| (node.number(), node.clone()));
-        self.core.reports.stale_nodes = nodes;
+        self.core.shell_reports.stale_nodes = nodes;
     }
 
     /// Records why the last alert was not delivered; `None` when it was delivered.
     pub fn set_alert_failure(&mut self, failure: Option<String>) {
-        self.core.reports.delivery_failure = failure;
+        self.core.shell_reports.delivery_failure = failure;
     }
 
     /// Records the size in bytes of the registry's backup in its cluster.
     pub fn set_registry_backup_size(&mut self, bytes: usize) {
-        self.core.backup_bytes = bytes;
+        self.core.registry_backup_bytes = bytes;
     }
 }
 
@@ -73,10 +73,10 @@ fn warning_sources(core: &Core, at: ClockReadings) -> WarningSources<'_> {
     WarningSources {
         cluster: &core.cluster,
         recovery: &core.recovery,
-        reports: &core.reports,
+        shell_reports: &core.shell_reports,
         obstacles: core.views().obstacles(at.now),
-        backup_bytes: core.backup_bytes,
-        unexpanded: &core.unexpanded,
+        registry_backup_bytes: core.registry_backup_bytes,
+        volume_expansion_faults: &core.volume_expansion_faults,
         at,
     }
 }
@@ -88,7 +88,7 @@ fn status_assembler(core: &Core, now: Now) -> StatusAssembler<'_> {
     StatusAssembler {
         cluster: &core.cluster,
         recovery: &core.recovery,
-        control: &core.reports.control,
+        control: &core.shell_reports.control,
         authority_key: core.authority_key(),
         deployment: views.deployment(now),
         zone_check: reservation.and_then(|_| views.zone_check(now)),

@@ -153,18 +153,18 @@ impl NodeInputs<'_> {
         })
     }
 
-    /// `GET /control`: opens the stream of the node that signed. `after` is the number of the last
-    /// directive that the node accepted.
+    /// `GET /control`: opens the stream of the node that signed. `last_accepted` is the number of
+    /// the last directive that the node accepted.
     pub fn open_control_stream(
         &mut self,
         at: ClockReadings,
         signed: VerifiedCaller,
-        after: u64,
+        last_accepted: u64,
     ) -> InputOutcome<Result<ControlStream, CallError>> {
         self.core.turn(at, |core, out| {
-            let number = core.next_stream;
-            core.next_stream += 1;
-            core.streams(out).open(signed, after, number)
+            let number = core.next_stream_number;
+            core.next_stream_number += 1;
+            core.streams(out).open(signed, last_accepted, number)
         })
     }
 

@@ -44,11 +44,12 @@ impl ReconcilerInputs<'_> {
                     .clear_waiting_members();
             }
 
-            let previous = std::mem::replace(&mut core.waiting, plan.wait_reasons.clone());
-            for waiting in &plan.wait_reasons {
-                let is_repeated = previous.iter().any(|other| waiting.repeats(other));
-                if !waiting.is_transient() && !is_repeated {
-                    out.event(&ClusterEvent::Waiting(waiting.clone()));
+            let previous_reasons =
+                std::mem::replace(&mut core.last_wait_reasons, plan.wait_reasons.clone());
+            for reason in &plan.wait_reasons {
+                let is_repeated = previous_reasons.iter().any(|other| reason.repeats(other));
+                if !reason.is_transient() && !is_repeated {
+                    out.event(&ClusterEvent::Waiting(reason.clone()));
                 }
             }
             plan

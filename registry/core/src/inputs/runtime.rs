@@ -41,7 +41,7 @@ impl RuntimeInputs<'_> {
         self.core.turn(at, |core, _| {
             if runtime.starts_nodes {
                 core.cluster.kernel.fleet.enable_runtime();
-                core.sightings.runtime_creates_genesis_nodes = runtime.creates_genesis_nodes;
+                core.listing_memory.runtime_creates_genesis_nodes = runtime.creates_genesis_nodes;
             }
         })
     }
@@ -74,7 +74,7 @@ impl RuntimeInputs<'_> {
         })
     }
 
-    /// Follows the release in the settings of a runtime whose deployment declares one.
+    /// Records the release that the deployment declares, and starts an upgrade if it has changed.
     pub fn declare_release(
         &mut self,
         at: ClockReadings,
@@ -88,27 +88,27 @@ impl RuntimeInputs<'_> {
     /// Records the nodes whose data the runtime holds. The list takes effect with the next
     /// [listing](Self::observe_instances).
     pub fn set_nodes_with_data(&mut self, labels: Vec<NodeId>) {
-        self.core.sightings.nodes_with_data = labels.into_iter().collect();
+        self.core.listing_memory.nodes_with_data = labels.into_iter().collect();
     }
 
     /// Handles a listing of all instances. Returns the duplicates, which must be stopped.
     ///
-    /// If changes were `missed`, an exit counts as soon as a listing shows it. Otherwise the
+    /// If `has_missed_changes` is set, an exit counts as soon as a listing shows it. Otherwise the
     /// runtime will report the exit with its true cause, so it counts only when the next listing
     /// shows it too.
     pub fn observe_instances(
         &mut self,
         at: ClockReadings,
-        found: Vec<ListedInstance>,
-        missed: bool,
+        listing: Vec<ListedInstance>,
+        has_missed_changes: bool,
     ) -> InputOutcome<Result<Vec<Instance>, CallError>> {
         self.core.turn(at, |core, out| {
             let mut inventory = RuntimeListingHandler {
                 state: &mut core.cluster.kernel,
-                memory: &mut core.sightings,
+                memory: &mut core.listing_memory,
                 out,
             };
-            let duplicates = inventory.observe(found, missed);
+            let duplicates = inventory.observe(listing, has_missed_changes);
 
             core.registrar(out).form_genesis_if_ready()?;
             Ok(duplicates)
@@ -122,12 +122,13 @@ impl RuntimeInputs<'_> {
         change: RuntimeChange,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            let since = core.sightings.running_since(at.now);
+            let since = core.listing_memory.running_since(at.now);
             core.instances(out).on_runtime_change(change, since);
         })
     }
 
-    /// Records that the runtime completed [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
+    /// Records that the runtime completed
+    /// [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
     pub fn spawned(&mut self, at: ClockReadings, instance: Instance) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.fleet.note_spawned(instance, out);
@@ -149,8 +150,9 @@ impl RuntimeInputs<'_> {
         })
     }
 
-    /// Records that the runtime completed [`Command::Remove`](crate::instance::RuntimeCommand::Remove).
-    /// `has_data` says whether data of the node is left.
+    /// Records that the runtime completed
+    /// [`Command::Remove`](crate::instance::RuntimeCommand::Remove). `has_data` says whether data
+    /// of the node is left.
     pub fn removed(
         &mut self,
         at: ClockReadings,
@@ -173,7 +175,8 @@ impl RuntimeInputs<'_> {
         })
     }
 
-    /// Records that the runtime completed [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
+    /// Records that the runtime completed
+    /// [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
     pub fn erased(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.erased(label, out))
@@ -213,13 +216,17 @@ impl RuntimeInputs<'_> {
 
     /// Records the volumes that the runtime failed to expand, and logs each reason once.
     pub fn set_expansion_faults(&mut self, faults: Vec<(NodeId, Notice)>) {
-        let known = &self.core.unexpanded;
-        let is_new = |fault: &Notice| known.iter().all(|(_, other)| other.code != fault.code);
+        let known_faults = &self.core.volume_expansion_faults;
+        let is_new = |fault: &Notice| {
+            known_faults
+                .iter()
+                .all(|(_, other)| other.code != fault.code)
+        };
         if let Some((node, fault)) = faults.iter().find(|(_, fault)| is_new(fault)) {
             tracing::warn!(%node, code = fault.code, "cannot expand the volume of {node}: {fault}");
         }
 
-        self.core.unexpanded = faults;
+        self.core.volume_expansion_faults = faults;
     }
 
     /// Records that the orchestrator enforces this [disruption
@@ -231,12 +238,9 @@ impl RuntimeInputs<'_> {
         budget: DisruptionBudget,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            if core
-                .cluster
-                .kernel
-                .disruption_budget_tracker
-                .on_budget_applied(budget)
-            {
+            let tracker = &mut core.cluster.kernel.disruption_budget_tracker;
+            let needs_replan = tracker.on_budget_applied(budget);
+            if needs_replan {
                 out.push(Effect::Replan);
             }
         })

@@ -69,7 +69,7 @@ impl SigningInputs<'_> {
     /// Records the size of a message that the signer refuses although it signs short ones, with the
     /// signer's answer; `None` if it refuses none.
     pub fn set_size_limit(&mut self, refused: Option<(usize, Notice)>) {
-        self.core.reports.signer_limit = refused;
+        self.core.shell_reports.signer_limit = refused;
     }
 
     /// Records why the signer is unavailable; `None` when it signs.

@@ -103,16 +103,11 @@ impl<'a> CoreViews<'a> {
 
     /// Returns the answer to `POST /backup/progress`.
     pub fn archive_receipt(&self, revision: Hash) -> ArchiverReportResponse {
+        let state = &self.core.cluster.kernel;
         ArchiverReportResponse {
             registry_backup_revision: revision,
-            is_site_behind_archive: frontier::unreached_archive(&self.core.cluster.kernel)
-                .is_some(),
-            timeline_to_disown: self
-                .core
-                .cluster
-                .kernel
-                .backup_archive_reports
-                .timeline_to_disown(),
+            is_site_behind_archive: frontier::unreached_archive(state).is_some(),
+            timeline_to_disown: state.backup_archive_reports.timeline_to_disown(),
         }
     }
 
@@ -137,7 +132,13 @@ impl<'a> CoreViews<'a> {
         let faults = runtime_down.into_iter().chain(signer_down);
 
         let state = &core.cluster.kernel;
-        deployment::deployment(state, &core.recovery, &core.reports.control, faults, now)
+        deployment::deployment(
+            state,
+            &core.recovery,
+            &core.shell_reports.control,
+            faults,
+            now,
+        )
     }
 
     /// Returns what the checks of a maintenance read; `None` before the genesis.
@@ -145,7 +146,7 @@ impl<'a> CoreViews<'a> {
         Some(ZoneCheck {
             cluster: &self.core.cluster,
             deployment: self.deployment(now)?,
-            control: &self.core.reports.control,
+            control: &self.core.shell_reports.control,
             verdicts: self.core.cluster.kernel.liveness_verdicts(now),
             now,
         })

@@ -410,8 +410,8 @@ impl RegisteredNodes {
         volatile.last_heartbeat = Some((at.now, heartbeat));
     }
 
-    /// Records that a node exits because its disk is full. That is no sign of life, or a validator
-    /// that fails at every start would never be replaced.
+    /// Records that a node exits because its disk is full. The report does not count as a sign of
+    /// life. If it did, a validator that fails at every start would never be replaced.
     ///
     /// # Errors
     /// When the key is unknown.

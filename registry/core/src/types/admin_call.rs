@@ -17,7 +17,8 @@ pub struct AdminCall {
     /// The peer of the connection, if the call came over the network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
-    /// The client that this peer names, as a standby replica or a proxy does. Nothing proves it.
+    /// The client for which the peer, such as a standby replica or a proxy, claims to forward the
+    /// call. The claim is not verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwarded_for: Option<IpAddr>,
     /// The HTTP method.
@@ -30,7 +31,7 @@ pub struct AdminCall {
     /// The values that the registry read from the body, as JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
-    /// The answer; `None` until then, and for ever if the registry ended first.
+    /// The answer. `None` until the call is answered, and for ever if the registry exits first.
     #[serde(flatten)]
     pub outcome: Option<CallOutcome>,
 }
@@ -69,13 +70,13 @@ impl fmt::Display for AdminCall {
     }
 }
 
-/// The place of an entry in the trail. Release 0.6 repeated event IDs after a restore, so the time
-/// is part of it.
+/// The key of an entry in the audit trail. It includes the time, because release 0.6 repeats event
+/// IDs after a restore.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AuditKey {
     /// The ID of the event.
     pub id: u64,
-    /// Its time.
+    /// The time of the event.
     pub time: String,
 }
 

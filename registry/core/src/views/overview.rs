@@ -9,7 +9,7 @@ use axolotl_common::{
 
 use super::{
     status::{self, Overview},
-    warnings::unexplained,
+    warnings::unexplained_by_maintenance,
 };
 use crate::{
     Now,
@@ -36,7 +36,8 @@ pub(crate) struct StatusAssembler<'a> {
 }
 
 impl StatusAssembler<'_> {
-    /// Returns the status. The alerts of the plan and the warnings about zones follow `warnings`.
+    /// Returns the status. The plan's alerts and the warnings about zones are appended to
+    /// `warnings`.
     pub(crate) fn assemble(
         &self,
         mut warnings: Vec<Notice>,
@@ -84,8 +85,8 @@ impl StatusAssembler<'_> {
         let (Some(deployment), Some(status)) = (&self.deployment, zones) else {
             return Vec::new();
         };
-        let found = view::zone_warnings(deployment, &status.zones);
-        unexplained(self.cluster, self.control, found, self.now)
+        let warnings = view::zone_warnings(deployment, &status.zones);
+        unexplained_by_maintenance(self.cluster, self.control, warnings, self.now)
     }
 
     fn maintenance(&self) -> Option<MaintenanceStatus> {

@@ -9,29 +9,38 @@ use axolotl_common::{
 
 use crate::kernel::{membership::chain::TrackedChain, state::KernelState};
 
-/// Returns the parameters as they stand for the block above `head`.
+/// Returns the parameters that apply to the block after `head`, with any scheduled or pending
+/// change.
 pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) -> ParamsStatus {
     let schedule = state.params(chain).as_of(head.next());
+
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
         let delay = chain.genesis_document.axolotl().change_delay();
-        let needs_owners = deciding_owners(&chain.validators, record).is_some();
+
+        let needs_owner_approval = deciding_owners(&chain.validators, record).is_some();
+        let needs_approval = needs_owner_approval
+            || (change.needs_approval() && chain.authorities().offline_keys.is_some());
+
         PendingParams {
             epoch: record.number,
             record_hash: record.approval_hash(&chain.genesis_document.chain()),
-            needs_owner_approval: needs_owners,
-            needs_approval: needs_owners
-                || (change.needs_approval() && chain.authorities().offline_keys.is_some()),
+            needs_owner_approval,
+            needs_approval,
             delay_without_approval_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
         }
     });
-    let last = match &pending {
+
+    // Warn about the parameters that the chain will have once all known changes have taken effect.
+    let eventual_schedule = match &pending {
         Some(pending) => schedule.with_change_unchecked(&pending.change, head),
         None => schedule,
     };
-    let warnings = GenesisOnlyParams::from(&chain.genesis_document).warnings(&last.newest());
+    let warnings =
+        GenesisOnlyParams::from(&chain.genesis_document).warnings(&eventual_schedule.newest());
+
     ParamsStatus {
         in_force: schedule.in_force,
         scheduled_params: schedule.scheduled_params,

@@ -1,4 +1,5 @@
-//! The life cycle of proposals in `/status`.
+//! The governance proposals in `/status`: changes of owners, parameters or forks, and how far each
+//! has come.
 
 use axolotl_common::{
     ApprovableDecision, Hash,
@@ -20,55 +21,64 @@ use crate::{
     },
 };
 
-/// Proposals in a status: the open one, and the end of those just before it. The chain has the history.
-const SHOWN: usize = 3;
+/// Limit on the proposals in a status: enough for the open one, and for the outcome of those just
+/// before it. The full history is on the chain.
+const MAX_SHOWN_PROPOSALS: usize = 3;
 
 /// Returns the last proposals, newest first.
 pub(super) fn shown(state: &KernelState, now: Now) -> Vec<GovernanceProposalStatus> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
-    let own = chain.proposals().filter(|proposal| {
-        *proposal.change != ProposedChange::WITHDRAWAL
-            && proposal.outcome != GovernanceProposalOutcome::Reissued
-    });
-    own.take(SHOWN)
-        .map(|proposal| status(state, chain, &proposal, now))
+
+    // Withdrawals and records that were issued again get no entry of their own.
+    chain
+        .proposals()
+        .filter(|proposal| {
+            *proposal.change != ProposedChange::WITHDRAWAL
+                && proposal.outcome != GovernanceProposalOutcome::Reissued
+        })
+        .take(MAX_SHOWN_PROPOSALS)
+        .map(|proposal| proposal_status(state, chain, &proposal, now))
         .collect()
 }
 
-/// Returns the warning that calls approvers to a proposal that was issued again.
+/// Returns the warning that a proposal was issued again, and needs new approvals.
 pub(super) fn warning(
     state: &KernelState,
     proposals: &[GovernanceProposalStatus],
 ) -> Option<Warning> {
-    state
-        .membership
-        .chain()
-        .filter(|chain| chain.is_governed())?;
-    let again = proposals
+    if !state.membership.chain()?.is_governed() {
+        return None;
+    }
+
+    let reissued = proposals
         .iter()
         .find(|proposal| proposal.state == GovernanceProposalState::IssuedAgain)?;
     Some(Warning::ApproveAgain {
-        epoch: again.epoch,
-        change: again.change_description.clone(),
+        epoch: reissued.epoch,
+        change: reissued.change_description.clone(),
     })
 }
 
-fn status(
+/// Returns the state of one proposal, its approvers, and what it waits for.
+fn proposal_status(
     state: &KernelState,
     chain: &TrackedChain,
     proposal: &TrackedGovernanceProposal<'_>,
     now: Now,
 ) -> GovernanceProposalStatus {
-    let reference = chain.genesis_document.chain();
-    let record = proposal.signed_record.record.approval_hash(&reference);
+    let chain_ref = chain.genesis_document.chain();
+    let record_hash = proposal.signed_record.record.approval_hash(&chain_ref);
+
     let (stage, waits_for) = match proposal.outcome {
         GovernanceProposalOutcome::Open => {
-            let why = objection(state, chain, record, now);
-            (progress(chain, proposal, record, why), why.cloned())
+            let objection = most_common_objection(state, chain, record_hash, now);
+            let stage = open_proposal_state(chain, proposal, record_hash, objection);
+            (stage, objection.cloned())
         }
-        // The next command may ask any node.
+        // Do not show the change as in force until every up-to-date node has its epoch, because the
+        // operator's next command may ask any node.
         GovernanceProposalOutcome::InForce
             if proposals::nodes_at_head(state, now)
                 .any(|(_, beat)| beat.epoch < proposal.epoch()) =>
@@ -88,9 +98,10 @@ fn status(
             let follow_up = proposals::follow_up(state, &snapshot::observe(state, now, None), now);
             let obstacle = follow_up.and_then(Result::err).as_ref().map(Notice::from);
 
-            // A motion outlasts its record, and stays open while it waits for the next one.
+            // A motion (the change that owners approve) outlasts the record that carried it, and
+            // stays open while it waits for a new record.
             let stage = if chain.is_motion_open(&proposal.signed_record.record, state.head(now)) {
-                progress(chain, proposal, record, None)
+                open_proposal_state(chain, proposal, record_hash, None)
             } else {
                 GovernanceProposalState::Void
             };
@@ -100,14 +111,15 @@ fn status(
             (GovernanceProposalState::Void, None)
         }
     };
+
     GovernanceProposalStatus {
         epoch: proposal.epoch(),
         predecessor_epoch: proposal.preceding_validator_set.epoch(),
-        record_hash: record,
+        record_hash,
         change_description: proposal.describe(),
         state: stage,
         approved_by: approvers(
-            &reference,
+            &chain_ref,
             chain.authorities().offline_keys.as_ref(),
             proposal.preceding_validator_set,
             proposal.signed_record,
@@ -116,7 +128,8 @@ fn status(
     }
 }
 
-fn progress(
+/// Returns how far an open proposal has come. `hash` is the approval hash of its record.
+fn open_proposal_state(
     chain: &TrackedChain,
     open: &TrackedGovernanceProposal<'_>,
     hash: Hash,
@@ -124,22 +137,25 @@ fn progress(
 ) -> GovernanceProposalState {
     let owners_decide = open.preceding_validator_set.ownership().is_some()
         && deciding_owners(open.preceding_validator_set, &open.signed_record.record).is_some();
-    let offline = || {
+    let offline_keys_approve = || {
         chain.authorities().offline_keys_approve(
             &chain.genesis_document.chain(),
             &ApprovableDecision::Record { hash },
             &open.signed_record.approvals,
         )
     };
-    let is_approved = !open.lacks_owner_approvals() && (owners_decide || offline() != Some(false));
+    let is_approved =
+        !open.lacks_owner_approvals() && (owners_decide || offline_keys_approve() != Some(false));
 
-    let has_lost_approvals = |before: TrackedGovernanceProposal<'_>| {
-        let hash_before = before
+    // Approvals sign the hash, so they are lost if a record is issued again with another hash.
+    let has_lost_approvals = |previous: TrackedGovernanceProposal<'_>| {
+        let previous_hash = previous
             .signed_record
             .record
             .approval_hash(&chain.genesis_document.chain());
-        before.outcome == GovernanceProposalOutcome::Reissued && hash_before != hash
+        previous.outcome == GovernanceProposalOutcome::Reissued && previous_hash != hash
     };
+
     match objection {
         Some(why) if is_approved && why.code == NO_LIVE_QUORUM => {
             GovernanceProposalState::WaitingForQuorum
@@ -152,34 +168,32 @@ fn progress(
     }
 }
 
-/// Returns the reason that most validators have lately given for not voting for a record, in its newest wording.
-fn objection<'a>(
+/// Returns the reason that the most validators have recently given for not voting for a record.
+/// Reasons are grouped by their code, and the newest wording is returned.
+fn most_common_objection<'a>(
     state: &'a KernelState,
     chain: &TrackedChain,
-    record: Hash,
+    record_hash: Hash,
     now: Now,
 ) -> Option<&'a Notice> {
-    let reasons = chain.validators.members().iter().filter_map(|member| {
-        let (at, beat) = state
-            .nodes
-            .by_key(&member.public_key)?
-            .volatile
-            .last_heartbeat
-            .as_ref()?;
-        let report = beat
-            .pending_governance_proposal
-            .as_ref()
-            .filter(|report| report.record_hash == record && state.rules.is_recent(*at, now))?;
-        Some((*at, report.waits_for.as_ref()?))
+    let objections = chain.validators.members().iter().filter_map(|member| {
+        let node = state.nodes.by_key(&member.public_key)?;
+        let (received_at, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
+        let report = heartbeat.pending_governance_proposal.as_ref()?;
+        if report.record_hash != record_hash || !state.rules.is_recent(*received_at, now) {
+            return None;
+        }
+        Some((*received_at, report.waits_for.as_ref()?))
     });
-    let support = |why: &Notice| {
-        reasons
+
+    let count_with_same_code = |objection: &Notice| {
+        objections
             .clone()
-            .filter(|(_, other)| other.code == why.code)
+            .filter(|(_, other)| other.code == objection.code)
             .count()
     };
-    reasons
+    objections
         .clone()
-        .max_by_key(|(at, why)| (support(why), *at))
-        .map(|(_, why)| why)
+        .max_by_key(|(received_at, objection)| (count_with_same_code(objection), *received_at))
+        .map(|(_, objection)| objection)
 }

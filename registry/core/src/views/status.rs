@@ -34,21 +34,25 @@ use crate::{
 /// Returns the last upgrade as `/status` shows it.
 pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
     let upgrade = cluster.upgrades.last()?;
-    let wanted = cluster
+
+    let nodes_to_run: Vec<&StoredManagedNode> = cluster
         .kernel
         .fleet
         .managed()
         .values()
-        .filter(|managed| managed.should_run());
-    let wanted: Vec<&StoredManagedNode> = wanted.map(|managed| &managed.record).collect();
-    let runs = |record: &&&StoredManagedNode| {
-        record.last_started_release.as_ref() == Some(&upgrade.release)
-    };
+        .filter(|managed| managed.should_run())
+        .map(|managed| &managed.record)
+        .collect();
+    let upgraded_count = nodes_to_run
+        .iter()
+        .filter(|record| record.last_started_release.as_ref() == Some(&upgrade.release))
+        .count();
+
     Some(UpgradeStatus {
         release: upgrade.name.clone(),
         phase: upgrade.phase,
-        upgraded_count: wanted.iter().filter(runs).count(),
-        managed_node_count: wanted.len(),
+        upgraded_count,
+        managed_node_count: nodes_to_run.len(),
         node_being_upgraded: upgrade.turn.clone(),
         fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
             message: format!("{node}: {why}"),
@@ -71,7 +75,7 @@ pub(crate) struct Overview {
     pub decisions: Vec<Event>,
     /// A lost quorum, and the state of its recovery.
     pub recovery: Option<RecoveryStatus>,
-    /// Whether the chain heals.
+    /// Whether the registry could heal a failure.
     pub(crate) readiness: HealingReadiness,
     /// What the loss of each zone means.
     pub(crate) zones: Option<ZonesStatus>,
@@ -79,15 +83,16 @@ pub(crate) struct Overview {
     pub(crate) maintenance: Option<MaintenanceStatus>,
 }
 
-/// Formats a reason for people. For an unfit node, which its state already shows, that is the node's own
-/// reason.
-fn detail(reason: &NodeStateReason) -> String {
+/// Formats the reason for a node's state. For an unfit node this is only the node's own message,
+/// because the state already says that the node is unfit.
+fn explain_reason(reason: &NodeStateReason) -> String {
     match reason {
         NodeStateReason::Unfit { why } => why.message.clone(),
         reason => reason.to_string(),
     }
 }
 
+/// Returns the status of a registered node.
 fn node_status(
     state: &KernelState,
     node: &Node,
@@ -95,28 +100,29 @@ fn node_status(
     now: Now,
 ) -> NodeStatus {
     let record = &node.record;
-    let silence = state.validator_conduct.silences().get(&record.public_key);
-    let proven = state
-        .validator_conduct
-        .equivocations()
-        .get(&record.public_key);
-    let symptom = match proven {
+    let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
+
+    // A proven equivocation takes precedence over votes that do not arrive.
+    let conduct = &state.validator_conduct;
+    let silence = conduct.silences().get(&record.public_key);
+    let voting_fault = match conduct.equivocations().get(&record.public_key) {
         Some((since, equivocation)) => Some(equivocation.symptom(*since, now)),
         None => silence.map(|silence| silence.symptom(now)),
     };
-    let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
-    // The node reports in time, and is not expected to vote nevertheless.
+
+    // An unfit node sends its heartbeats in time, but must not vote. Do not show it as healthy.
     if let Some(why) = beat.and_then(|beat| beat.unfit_reason.as_ref())
         && verdict.state == NodeState::Healthy
     {
         verdict.state = NodeState::Unfit;
         verdict.reason = Some(NodeStateReason::Unfit { why: why.clone() });
     }
-    let managed = state.fleet.managed_of(record);
 
+    let managed = state.fleet.managed_of(record);
     let (address, port) = first_address(record);
     let role = candidates::role(state, record, now);
-    // A node that sends heartbeats looks sound, so say why it cannot keep or take a seat.
+
+    // A node that sends heartbeats looks healthy, so say why it cannot keep or take a seat.
     if verdict.reason.is_none() {
         verdict.reason = match role {
             Role::Learner => hand_started::find_obstacle(state, node, now),
@@ -124,10 +130,25 @@ fn node_status(
                 .then_some(NodeStateReason::CrashLoop),
         };
     }
-    // One that is cut off from the others does not know yet that its seat went to another node.
-    let votes = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
-    let is_gone = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
-    let disk_full_in = node.volatile.disk_trend.full_in().filter(|_| !is_gone);
+
+    let state_explanation = verdict.reason.as_ref().map(|reason| {
+        let detail = explain_reason(reason);
+        match node.free_bytes_if_disk_full() {
+            Some(free_bytes) if *reason != NodeStateReason::DiskFull => format!(
+                "{detail}; its disk is full (last report: {} MB free)",
+                free_bytes / 1_000_000
+            ),
+            _ => detail,
+        }
+    });
+
+    // Check the role as well as the heartbeat. A node that is cut off from the others does not know
+    // yet that its seat went to another node, and still reports that it votes.
+    let is_voting_validator = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
+
+    let is_down = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
+    let disk_full_in = node.volatile.disk_trend.full_in().filter(|_| !is_down);
+
     NodeStatus {
         id: record.label.clone(),
         address,
@@ -149,23 +170,17 @@ fn node_status(
         state: verdict.state,
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
-        state_explanation: verdict.reason.as_ref().map(detail).map(|detail| {
-            match node.free_bytes_if_disk_full() {
-                Some(free) if verdict.reason != Some(NodeStateReason::DiskFull) => format!(
-                    "{detail}; its disk is full (last report: {} MB free)",
-                    free / 1_000_000
-                ),
-                _ => detail,
-            }
-        }),
-        voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
+        state_explanation,
+        voting: is_voting_validator
+            && verdict.state == NodeState::Healthy
+            && voting_fault.is_none(),
         catch_up_progress: beat.and_then(|beat| beat.catch_up_progress),
         resources: beat.and_then(|beat| beat.resources),
         disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
         disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
         oldest_block: beat.map(|beat| beat.oldest_block).unwrap_or_default(),
         keeps_every_block: record.keeps_all_blocks,
-        voting_fault: symptom,
+        voting_fault,
         block_proposal_faults: proposal_faults(state, &record.public_key),
         peer_count: beat.map(|beat| beat.peer_count).unwrap_or_default(),
         unreachable_validators: Vec::new(),
@@ -179,41 +194,49 @@ fn node_status(
     }
 }
 
-/// Returns what the other validators of the epoch last reported of a node's proposals.
+/// Returns the faults in a node's block proposals, as the other validators of the epoch last
+/// reported them. Each count is the highest that any of them reported.
 fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ReportedBlockProposalFaults> {
-    let members = state.membership.chain()?.validators.members().iter();
-    let others = members.filter(|member| member.public_key != *key);
-    let mut shown = ReportedBlockProposalFaults {
+    let members = state.membership.chain()?.validators.members();
+    let other_validators = members
+        .iter()
+        .filter(|member| member.public_key != *key)
+        .filter_map(|member| state.nodes.by_key(&member.public_key));
+    let blames_node = |report: &&BlockProposalFaultReport| {
+        let counts = [
+            report.invalid_blocks,
+            report.blocks_not_executed_in_time,
+            report.withheld_blocks,
+        ];
+        report.validator == *key && counts != [0; 3]
+    };
+
+    let mut faults = ReportedBlockProposalFaults {
         invalid_blocks: 0,
         blocks_not_executed_in_time: 0,
         withheld_blocks: 0,
         reporters: Vec::new(),
     };
-    for node in others.filter_map(|member| state.nodes.by_key(&member.public_key)) {
-        let Some((_, beat)) = &node.volatile.last_heartbeat else {
+    for reporter in other_validators {
+        let Some((_, beat)) = &reporter.volatile.last_heartbeat else {
             continue;
         };
-        let mut reports = beat.block_proposal_faults.iter();
-        let about = |report: &&BlockProposalFaultReport| {
-            let counts = [
-                report.invalid_blocks,
-                report.blocks_not_executed_in_time,
-                report.withheld_blocks,
-            ];
-            report.validator == *key && counts != [0; 3]
+        let Some(report) = beat.block_proposal_faults.iter().find(blames_node) else {
+            continue;
         };
-        if let Some(report) = reports.find(about) {
-            shown.invalid_blocks = shown.invalid_blocks.max(report.invalid_blocks);
-            shown.blocks_not_executed_in_time = shown
-                .blocks_not_executed_in_time
-                .max(report.blocks_not_executed_in_time);
-            shown.withheld_blocks = shown.withheld_blocks.max(report.withheld_blocks);
-            shown.reporters.push(node.record.label.clone());
-        }
+
+        faults.invalid_blocks = faults.invalid_blocks.max(report.invalid_blocks);
+        faults.blocks_not_executed_in_time = faults
+            .blocks_not_executed_in_time
+            .max(report.blocks_not_executed_in_time);
+        faults.withheld_blocks = faults.withheld_blocks.max(report.withheld_blocks);
+        faults.reporters.push(reporter.record.label.clone());
     }
-    (!shown.reporters.is_empty()).then_some(shown)
+
+    (!faults.reporters.is_empty()).then_some(faults)
 }
 
+/// Returns the status of a managed node that has not registered yet.
 fn unregistered_status(
     state: &KernelState,
     managed: &ManagedNode,
@@ -244,7 +267,7 @@ fn unregistered_status(
         state: verdict.state,
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
-        state_explanation: verdict.reason.as_ref().map(detail),
+        state_explanation: verdict.reason.as_ref().map(explain_reason),
         voting: false,
         catch_up_progress: None,
         resources: None,
@@ -266,108 +289,94 @@ fn unregistered_status(
     }
 }
 
-/// Whether a validator's data was wiped and its seat has passed on, so that nothing is left to show.
-fn is_history(state: &KernelState, node: &Node) -> bool {
-    let (membership, key) = (&state.membership, &node.record.public_key);
+/// Returns whether a node is a former validator whose data was wiped and whose seat has passed on.
+/// Nothing is left of such a node, so the status omits it.
+fn is_superseded_validator(state: &KernelState, node: &Node) -> bool {
+    let membership = &state.membership;
+    let key = &node.record.public_key;
     node.record.superseded_by.is_some()
         && membership.has_named(key)
         && !membership.has_or_gets_seat(key)
 }
 
-/// `GET /status`.
+/// Returns the answer to `GET /status`, without its health conditions.
 pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusResponse {
-    let mut nodes = BTreeMap::new();
-    let verdicts = cluster.kernel.liveness_verdicts(now);
+    let kernel = &cluster.kernel;
+    let verdicts = kernel.liveness_verdicts(now);
     let observers = load::observers_shown(cluster, &verdicts, now);
-    let proposals = proposals::shown(&cluster.kernel, now);
+
+    let proposals = proposals::shown(kernel, now);
+    let approval_warning = proposals::warning(kernel, &proposals);
     let mut warnings = overview.warnings;
-    warnings.extend(
-        proposals::warning(&cluster.kernel, &proposals)
-            .as_ref()
-            .map(Notice::from),
-    );
-    let owners = owners::owner_statuses(&cluster.kernel, &verdicts, now);
+    warnings.extend(approval_warning.as_ref().map(Notice::from));
+
+    let owners = owners::owner_statuses(kernel, &verdicts, now);
     let spares = SpareStatus {
-        desired_count: cluster.kernel.rules.spare_nodes,
-        ready_count: spare_reports::count(&cluster.kernel, &verdicts, now).0,
+        desired_count: kernel.rules.spare_nodes,
+        ready_count: spare_reports::count(kernel, &verdicts, now).0,
     };
+
+    let mut nodes = BTreeMap::new();
     for (label, verdict) in verdicts {
-        let status = match (
-            cluster.kernel.nodes.all().get(&label),
-            cluster.kernel.fleet.managed().get(&label),
-        ) {
-            (Some(node), _) if is_history(&cluster.kernel, node) => continue,
-            (Some(node), _) => node_status(&cluster.kernel, node, verdict, now),
-            (None, Some(managed)) => unregistered_status(&cluster.kernel, managed, verdict),
+        let registered = kernel.nodes.all().get(&label);
+        let managed = kernel.fleet.managed().get(&label);
+        let status = match (registered, managed) {
+            (Some(node), _) if is_superseded_validator(kernel, node) => continue,
+            (Some(node), _) => node_status(kernel, node, verdict, now),
+            (None, Some(managed)) => unregistered_status(kernel, managed, verdict),
             (None, None) => continue,
         };
         nodes.insert(label, status);
     }
-    note_unreached(&cluster.kernel, &mut nodes);
-    let present =
-        |node: &&NodeStatus| !matches!(node.state, NodeState::Stopped | NodeState::Failed);
-    let healthy_voters = healthy_voters(&cluster.kernel, &nodes);
-    let validators = cluster
-        .kernel
-        .membership
-        .chain()
-        .map(|chain| &chain.validators);
+    note_unreachable_validators(kernel, &mut nodes);
+
+    let chain = kernel.membership.chain();
+    let validators = chain.map(|chain| &chain.validators);
     let quorum = validators.map_or_else(
-        || axolotl_common::QuorumRule::default().quorum(cluster.kernel.genesis_size()),
+        || axolotl_common::QuorumRule::default().quorum(kernel.genesis_size()),
         |set| set.quorum(),
     );
+    let healthy_voters = count_healthy_voters(kernel, &nodes);
+    let consensus_possible =
+        validators.is_some() && healthy_voters >= quorum && !kernel.chain_progress.is_halted();
+
+    let is_present =
+        |node: &&NodeStatus| !matches!(node.state, NodeState::Stopped | NodeState::Failed);
     StatusResponse {
-        total_nodes: nodes.values().filter(present).count(),
+        total_nodes: nodes.values().filter(is_present).count(),
         healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
-        min_nodes: cluster.kernel.rules.min_validators,
-        max_nodes: cluster.kernel.rules.max_validators,
-        target_nodes: cluster.kernel.membership.target_validators(),
-        consensus_possible: validators.is_some()
-            && healthy_voters >= quorum
-            && !cluster.kernel.chain_progress.is_halted(),
-        majority_of_min_nodes: cluster.kernel.rules.min_validators / 2 + 1,
+        min_nodes: kernel.rules.min_validators,
+        max_nodes: kernel.rules.max_validators,
+        target_nodes: kernel.membership.target_validators(),
+        consensus_possible,
+        majority_of_min_nodes: kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
-        forks: cluster.kernel.membership.chain().map(|chain| {
-            let next = cluster.kernel.head(now).next();
-            chain
-                .forks
-                .as_of(next, Fork::of_genesis(&chain.genesis_document))
+        forks: chain.map(|chain| {
+            let next_height = kernel.head(now).next();
+            let genesis_fork = Fork::of_genesis(&chain.genesis_document);
+            chain.forks.as_of(next_height, genesis_fork)
         }),
-        params: (cluster.kernel.membership.chain())
-            .map(|chain| Box::new(params(&cluster.kernel, chain, cluster.kernel.head(now)))),
-        genesis_height: cluster.kernel.membership.origin(),
+        params: chain.map(|chain| Box::new(params(kernel, chain, kernel.head(now)))),
+        genesis_height: kernel.membership.origin(),
         block_retention_floor: floor::shown(cluster),
         height: nodes
             .values()
             .map(|node| node.height)
-            .fold(cluster.kernel.membership.origin().height(), Ord::max),
-        leader: cluster.kernel.validator_conduct.leader().cloned(),
+            .fold(kernel.membership.origin().height(), Ord::max),
+        leader: kernel.validator_conduct.leader().cloned(),
         recovery: overview.recovery,
-        registration_mode: if cluster.kernel.rules.open_registration {
+        registration_mode: if kernel.rules.open_registration {
             "open".to_owned()
         } else {
             "token".to_owned()
         },
-        genesis_hash: cluster
-            .kernel
-            .membership
-            .chain()
-            .map(|chain| chain.genesis_document.hash()),
-        chain_id: cluster
-            .kernel
-            .membership
-            .chain()
-            .map(|chain| chain.genesis_document.chain().id.0),
-        is_marked_for_development: cluster
-            .kernel
-            .membership
-            .chain()
+        genesis_hash: chain.map(|chain| chain.genesis_document.hash()),
+        chain_id: chain.map(|chain| chain.genesis_document.chain().id.0),
+        is_marked_for_development: chain
             .is_some_and(|chain| chain.genesis_document.axolotl().is_marked_for_development),
         authority: overview.authority,
-        genesis_waits_for: forming::genesis_wait(&cluster.kernel)
-            .as_ref()
-            .map(Notice::from),
+        genesis_waits_for: forming::genesis_wait(kernel).as_ref().map(Notice::from),
         health_conditions: None,
         warnings,
         planned_work: overview.plan,
@@ -379,8 +388,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
         zones: overview.zones,
         owners,
         governance_proposals: proposals,
-        fault_model: cluster
-            .kernel
+        fault_model: kernel
             .membership
             .ownership()
             .and_then(|owned| owned.fault_model()),
@@ -393,48 +401,58 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
     }
 }
 
-/// Notes for each healthy validator which others it does not reach: on a sound network none, so that this costs
-/// nothing in an answer, whereas all links would be the square of the nodes.
-fn note_unreached(state: &KernelState, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
+/// Notes, for each healthy validator, which other healthy validators it cannot reach. The status
+/// lists the missing links because a sound network has none, whereas the number of working links
+/// grows with the square of the number of nodes.
+fn note_unreachable_validators(state: &KernelState, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
-    let members = chain.validators.members().iter();
-    let healthy: Vec<&Node> = members
+    let healthy_validators: Vec<&Node> = chain
+        .validators
+        .members()
+        .iter()
         .filter_map(|member| state.nodes.by_key(&member.public_key))
         .filter(|node| {
-            let shown = nodes.get(&node.record.label);
-            shown.is_some_and(|shown| shown.is_healthy)
+            nodes
+                .get(&node.record.label)
+                .is_some_and(|status| status.is_healthy)
         })
         .collect();
-    for node in &healthy {
-        let (Some((_, beat)), Some(shown)) = (
-            &node.volatile.last_heartbeat,
-            nodes.get_mut(&node.record.label),
-        ) else {
+
+    for node in &healthy_validators {
+        let Some((_, beat)) = &node.volatile.last_heartbeat else {
             continue;
         };
-        let mut reached: BTreeSet<PublicKey> = beat.reachable_peers.iter().copied().collect();
-        reached.insert(node.record.public_key);
-        let others = healthy.iter().map(|other| &other.record);
-        let missing = others.filter(|other| !reached.contains(&other.public_key));
-        shown.unreachable_validators = missing.map(|other| other.label.clone()).collect();
+        let Some(status) = nodes.get_mut(&node.record.label) else {
+            continue;
+        };
+
+        let mut reachable: BTreeSet<PublicKey> = beat.reachable_peers.iter().copied().collect();
+        reachable.insert(node.record.public_key);
+
+        status.unreachable_validators = healthy_validators
+            .iter()
+            .filter(|other| !reachable.contains(&other.record.public_key))
+            .map(|other| other.record.label.clone())
+            .collect();
     }
 }
 
 /// Returns the number of validators of the newest epoch that are healthy, and whose votes arrive.
-fn healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> usize {
+fn count_healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> usize {
     let Some(chain) = state.membership.chain() else {
         return 0;
     };
-    let healthy = |key: &PublicKey| {
-        let label = state.nodes.labels().get(key);
-        label
-            .and_then(|label| nodes.get(label))
-            .is_some_and(|node| node.is_healthy && node.voting_fault.is_none())
-    };
-    let members = chain.validators.members().iter();
-    members.filter(|m| healthy(&m.public_key)).count()
+
+    chain
+        .validators
+        .members()
+        .iter()
+        .filter_map(|member| state.nodes.labels().get(&member.public_key))
+        .filter_map(|label| nodes.get(label))
+        .filter(|node| node.is_healthy && node.voting_fault.is_none())
+        .count()
 }
 
 fn instance_info(managed: &ManagedNode) -> Option<axolotl_common::registry_api::RuntimeInfo> {

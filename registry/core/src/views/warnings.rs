@@ -22,13 +22,13 @@ use crate::{
 pub(crate) struct WarningSources<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) reports: &'a ShellReports,
+    pub(crate) shell_reports: &'a ShellReports,
     /// Obstacles to the registry's work, which are listed first.
     pub(crate) obstacles: Vec<Notice>,
     /// Size of the registry's backup in its cluster; 0 where there is none.
-    pub(crate) backup_bytes: usize,
+    pub(crate) registry_backup_bytes: usize,
     /// Volumes that the runtime failed to expand, with its reasons.
-    pub(crate) unexpanded: &'a [(NodeId, Notice)],
+    pub(crate) volume_expansion_faults: &'a [(NodeId, Notice)],
     pub(crate) at: ClockReadings,
 }
 
@@ -66,20 +66,25 @@ impl WarningSources<'_> {
     /// Returns the warnings about missing spares, and about what the shell has observed.
     fn deployment_warnings(&self) -> Vec<Notice> {
         let state = &self.cluster.kernel;
-        let spares = warnings::spare_warning(state, self.at.now);
-        let observed = self.reports.warnings(state.rules.platform);
+        let spare_warning = warnings::spare_warning(state, self.at.now);
+        let shell_warnings = self.shell_reports.warnings(state.rules.platform);
 
-        let found = spares.into_iter().chain(observed);
-        unexplained(self.cluster, &self.reports.control, found, self.at.now)
+        let all = spare_warning.into_iter().chain(shell_warnings);
+        unexplained_by_maintenance(self.cluster, &self.shell_reports.control, all, self.at.now)
     }
 
     fn disk_warnings(&self) -> Vec<Notice> {
         let state = &self.cluster.kernel;
-        disks::disk_warnings(state, self.at.now, self.backup_bytes, self.unexpanded)
-            .iter()
-            .filter(|warning| !maintenance_view::explains_disk(state, warning))
-            .map(Notice::from)
-            .collect()
+        disks::disk_warnings(
+            state,
+            self.at.now,
+            self.registry_backup_bytes,
+            self.volume_expansion_faults,
+        )
+        .iter()
+        .filter(|warning| !maintenance_view::explains_disk(state, warning))
+        .map(Notice::from)
+        .collect()
     }
 
     fn release_warning(&self) -> Option<Notice> {
@@ -109,13 +114,13 @@ impl WarningSources<'_> {
 }
 
 /// Returns the warnings that the maintenance of a zone does not account for.
-pub(super) fn unexplained(
+pub(super) fn unexplained_by_maintenance(
     cluster: &Cluster,
     control: &ControlPlane,
-    found: impl IntoIterator<Item = Warning>,
+    warnings: impl IntoIterator<Item = Warning>,
     now: Now,
 ) -> Vec<Notice> {
-    found
+    warnings
         .into_iter()
         .filter(|warning| !maintenance_view::explains(cluster, control, warning, now))
         .map(|warning| Notice::from(&warning))

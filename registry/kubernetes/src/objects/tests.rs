@@ -12,7 +12,7 @@ use axolotl_registry_runtime::NodeFile;
 use super::*;
 use crate::{
     PodTemplate,
-    lease::{vacant, written},
+    lease::{acquire_or_renew, vacant},
 };
 
 const TEMPLATE: &str = "
@@ -89,12 +89,12 @@ fn objects_are_those_that_are_checked_in() {
     let (options, spec) = (options(), spec());
     let contents =
         FileContents::from([("rpc_token_file".to_owned(), ByteString(vec![0, 255, 10]))]);
-    let text = EventText {
+    let text = EventDetails {
         id: 4_294_967_299,
         code: "epoch_in_force",
         message: "epoch 2 is in force",
         is_warning: false,
-        at: "2026-12-01T10:00:00Z",
+        timestamp: "2026-12-01T10:00:00Z",
     };
     let (node, uid) = (&spec.node, "0b1e");
     let files = BackupFiles::from([("store.json".to_owned(), "{}".to_owned())]);
@@ -102,7 +102,7 @@ fn objects_are_those_that_are_checked_in() {
         start_number: 7,
         id: StartId([1; 16]),
     };
-    let lease = written(&vacant(&options.lease_name()), start, Duration::ZERO, 1_500);
+    let lease = acquire_or_renew(&vacant(&options.lease_name()), start, Duration::ZERO, 1_500);
     let reader = ReaderSpec {
         node: node.clone(),
         token: Token::from_shared_secret("the-token-of-a-reader-0123456789").unwrap(),
@@ -116,7 +116,7 @@ fn objects_are_those_that_are_checked_in() {
         ("backup", options.backup(&files)),
         (
             "pod",
-            avoiding(options.pod(&spec, uid, "d16e"), &["machine3"].into()),
+            avoiding_machines(options.pod(&spec, uid, "d16e"), &["machine3"].into()),
         ),
         ("key_pod", options.key_pod(node, uid)),
         ("reader_pod", options.reader_pod(&reader, uid)),
@@ -182,7 +182,7 @@ fn a_template_adds_to_both_kinds_of_pod_and_removes_nothing() {
 #[test]
 fn every_term_of_a_template_avoids_a_silent_machine() {
     let pod = with_template().pod(&spec(), "0b1e", "d16e");
-    let pod = avoiding(pod, &["machine3"].into());
+    let pod = avoiding_machines(pod, &["machine3"].into());
     let not_on =
         |name: &str| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
     let terms = json!([
@@ -287,16 +287,19 @@ fn only_pods_whose_role_changed_are_labelled() {
     let validators = BTreeSet::from([nodes[0].clone(), nodes[1].clone()]);
     let others = BTreeSet::from([nodes[2].clone(), nodes[3].clone()]);
     // The fifth is in neither set: a validator that is silent for a moment keeps its role.
-    let expected = [("node2", Role::Validator), ("node3", Role::Other)];
+    let expected = [("node2", Role::Validator), ("node3", Role::Follower)];
     let expected = expected.map(|(pod, role)| (pod.to_owned(), role));
-    assert_eq!(due_roles(pods, &validators, &others), expected);
+    assert_eq!(role_changes(pods, &validators, &others), expected);
 }
 
 #[test]
 fn a_new_pod_stays_out_of_the_zone_under_maintenance() {
-    assert_eq!(outside(json!({}), None), json!({}));
+    assert_eq!(avoiding_zone(json!({}), None), json!({}));
     let zone: Zone = "a".parse().unwrap();
-    let pod = outside(avoiding(json!({}), &BTreeSet::from(["m1"])), Some(&zone));
+    let pod = avoiding_zone(
+        avoiding_machines(json!({}), &BTreeSet::from(["m1"])),
+        Some(&zone),
+    );
     let affinity = &pod["spec"]["affinity"]["nodeAffinity"];
     assert_eq!(
         affinity["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"],

@@ -50,8 +50,8 @@ fn crash(status: i32) -> InstanceExit {
     InstanceExit::Crash(CrashCause::ExitCode { status })
 }
 
-fn restarts(exit: InstanceExit, in_vain: bool) -> Process {
-    Process::Restarts { exit, in_vain }
+fn restarts(exit: InstanceExit, is_futile: bool) -> Process {
+    Process::Restarting { exit, is_futile }
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
         (
             "runs",
             status("Running", 0, &running(), &none),
-            Process::Runs,
+            Process::Running,
         ),
         (
             "a controller says that it failed, the kubelet does not",
@@ -149,7 +149,7 @@ fn a_deleted_pod_runs_until_its_container_has_terminated() {
     let none = json!({});
     assert_eq!(
         of(&status("Running", 0, &running(), &none)),
-        Process::Runs,
+        Process::Running,
         "on a machine that is gone it stays like this"
     );
     let evicted = Process::Ended(InstanceExit::Crash(CrashCause::Evicted));
@@ -201,7 +201,7 @@ fn each_end_is_reported_once() {
 }
 
 #[test]
-fn of_a_node_the_pod_that_takes_over_counts() {
+fn a_node_is_listed_by_its_newest_pod_or_else_by_its_claim() {
     let with = |generation: u64, metadata: &Value, status: &Value| {
         let mut metadata = metadata.clone();
         metadata["name"] = json!(format!("node3-g{generation}"));
@@ -250,7 +250,7 @@ fn of_a_node_the_pod_that_takes_over_counts() {
 }
 
 #[test]
-fn a_volume_has_one_process() {
+fn a_pod_is_created_only_when_no_process_may_use_the_volume() {
     let none = json!({});
     let runs = pod(&status("Running", 0, &running(), &none));
     let lost = pod(&status("Failed", 0, &running(), &none));
@@ -264,20 +264,33 @@ fn a_volume_has_one_process() {
         &status("Running", 0, &running(), &none),
     );
     let one = std::slice::from_ref::<Pod>;
-    assert_eq!(start(one(&runs), 3, None), Start::Keep(&runs));
-    assert_eq!(start(one(&lost), 3, None), Start::Blocked(&lost));
-    assert_eq!(start(one(&loops), 3, None), Start::Free(vec![&loops]));
-    assert_eq!(start(one(&leaving), 3, None), Start::Free(vec![&leaving]));
-    let make = |generation, remove| Start::Make { generation, remove };
-    assert_eq!(start(one(&done), 3, None), make(3, vec![&done]));
+    assert_eq!(plan_start(one(&runs), 3, None), StartPlan::Keep(&runs));
+    assert_eq!(plan_start(one(&lost), 3, None), StartPlan::Blocked(&lost));
     assert_eq!(
-        start(one(&done), 1, None),
+        plan_start(one(&loops), 3, None),
+        StartPlan::StopFirst(vec![&loops])
+    );
+    assert_eq!(
+        plan_start(one(&leaving), 3, None),
+        StartPlan::StopFirst(vec![&leaving])
+    );
+    let make = |generation, ended_pods| StartPlan::Create {
+        generation,
+        ended_pods,
+    };
+    assert_eq!(plan_start(one(&done), 3, None), make(3, vec![&done]));
+    assert_eq!(
+        plan_start(one(&done), 1, None),
         make(3, vec![&done]),
         "an older store"
     );
-    assert_eq!(start(&[], 1, None), make(1, Vec::new()));
-    let newer = start(one(&runs), 3, Some("axolotl-node:2"));
-    assert_eq!(newer, Start::Free(vec![&runs]), "another release runs");
+    assert_eq!(plan_start(&[], 1, None), make(1, Vec::new()));
+    let newer = plan_start(one(&runs), 3, Some("axolotl-node:2"));
+    assert_eq!(
+        newer,
+        StartPlan::StopFirst(vec![&runs]),
+        "another release runs"
+    );
 }
 
 #[test]
@@ -286,9 +299,12 @@ fn a_late_start_keeps_the_release_of_a_later_generation() {
     let runs = status("Running", 0, &running(), &json!({}));
     let pods = [made(&upgraded, &json!({}), &runs)];
     let late = release_to_start(&pods, 1, None);
-    assert_eq!(start(&pods, 1, late), Start::Keep(&pods[0]));
+    assert_eq!(plan_start(&pods, 1, late), StartPlan::Keep(&pods[0]));
     let rollback = release_to_start(&pods, 3, None);
-    assert_eq!(start(&pods, 3, rollback), Start::Free(vec![&pods[0]]));
+    assert_eq!(
+        plan_start(&pods, 3, rollback),
+        StartPlan::StopFirst(vec![&pods[0]])
+    );
     assert_eq!(release_to_start(&[], 1, Some("old")), Some("old"));
 }
 
@@ -305,7 +321,7 @@ fn a_sidecar_neither_hides_nor_fakes_an_exit() {
     };
     let failed = terminated(1, "Error");
     assert_eq!(beside(&running(), &failed), restarts(crash(1), false));
-    assert_eq!(beside(&failed, &running()), Process::Runs);
+    assert_eq!(beside(&failed, &running()), Process::Running);
 }
 
 #[test]
@@ -320,7 +336,10 @@ fn a_rejected_pod_and_a_full_volume_are_failed_starts() {
             fault(&rejected).message,
             format!("pod node3-g2: {reason}: not here")
         );
-        assert!(matches!(start(&[rejected], 3, None), Start::Make { .. }));
+        assert!(matches!(
+            plan_start(&[rejected], 3, None),
+            StartPlan::Create { .. }
+        ));
     }
     let full = pod(&status("Running", 0, &terminated(28, "Error"), &json!({})));
     assert_eq!(fault(&full).code, "disk_full");

@@ -1,6 +1,7 @@
-//! Copies the decisions of operators and owners from a lost store into the store of a restarted chain.
+//! Copies the decisions of operators and owners from a lost store to that of a restarted chain.
 //!
-//! Nodes, instances and ballots stay behind: they describe the lost site, and would fence the new registry.
+//! Nodes, instances and ballots are not copied. They describe the lost site, and would fence the
+//! new registry (forbid it to change nodes or validators).
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -13,36 +14,43 @@ use axolotl_registry_core::{
     types::{admin_call::AuditTrailChange, node::NodeRecord, rights::SeatApproval},
 };
 
-/// Copies the audit trail, the number of observers, tokens, endorsements, revocations and bars from `old` into the store that
-/// [`adopt_restart`](super::adopt_restart) made; with `keeps_target`, also the number of validators that an operator requested.
+/// Copies the audit trail, the number of observers, tokens, endorsements, revocations and bars from
+/// `old` into the store that [`adopt_restart`](super::adopt_restart) made. With `keeps_target`, it
+/// also copies the number of validators that an operator requested.
 ///
-/// The call can be repeated. Once a registry has run on the new store it changes nothing, since that would undo later decisions.
+/// The call can be repeated. Once a registry has run on the new store, the call changes nothing,
+/// since it would undo later decisions.
 ///
 /// # Errors
 /// When the store cannot be written, or belongs to another chain.
 pub fn carry_over(data_dir: &Path, old: &StoreContents, keeps_target: bool) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
     let new = store.load()?;
-    let place = data_dir.display();
-    let genesis = new.genesis.as_ref();
-    let genesis = genesis.with_context(|| format!("the store in {place} has adopted no chain"))?;
+
+    let directory = data_dir.display();
+    let genesis = new
+        .genesis
+        .as_ref()
+        .with_context(|| format!("the store in {directory} has adopted no chain"))?;
     if let Some(lost) = &old.genesis {
         ensure!(
             lost.read()?.hash() == genesis.read()?.hash(),
-            "the store in {place} belongs to another chain than the backup; choose an empty directory"
+            "the store in {directory} belongs to another chain than the backup; choose an empty directory"
         );
     }
-    if new.registry_starts.is_empty() {
-        for write in writes(old, &new, keeps_target) {
+
+    let has_registry_run = !new.registry_starts.is_empty();
+    if !has_registry_run {
+        for write in carry_over_writes(old, &new, keeps_target) {
             store.write(&write)?;
         }
     }
     Ok(())
 }
 
-/// Sets the floor of the store that a restore made: `loss` are the blocks that its plan does not
-/// have, whatever the lost store had accepted. The registry then reports all others as missing
-/// until they are back. Call it after [`carry_over`].
+/// Sets the history floor of the store that a restore made. `loss` names the blocks that the
+/// restore's plan lacks, and replaces any loss that the lost store had accepted. The registry then
+/// reports all other absent blocks as missing until they are back. Call this after [`carry_over`].
 ///
 /// # Errors
 /// When the store cannot be written.
@@ -51,8 +59,13 @@ pub fn accept_loss(data_dir: &Path, loss: AcceptedLoss) -> anyhow::Result<()> {
     Ok(store.write(&StoreWrite::AcceptedLoss(loss))?)
 }
 
-fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<StoreWrite> {
-    // Every field is named, so that new state does not compile until somebody has decided its fate.
+/// Returns the writes that copy the decisions in `old` to the store that contains `new`.
+fn carry_over_writes(
+    old: &StoreContents,
+    new: &StoreContents,
+    keeps_target: bool,
+) -> Vec<StoreWrite> {
+    // Every field is named, so that adding one forces a decision on whether to carry it over.
     let StoreContents {
         audit_trail,
         requested_observers,
@@ -63,7 +76,7 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
         join_token,
         validator_tokens,
         equivocations,
-        // `tombstones` and `highest_number` take what counts of these.
+        // `tombstones` and `highest_number` extract what is needed from these.
         nodes: _,
         managed_nodes: _,
         highest_node_number: _,
@@ -111,12 +124,14 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
         .map(StoredFloor::after_restart);
     writes.extend(floor.map(StoreWrite::HistoryFloor));
     writes.extend(join_token.clone().map(StoreWrite::JoinToken));
-    let unused = validator_tokens
+
+    let unused_tokens = validator_tokens
         .values()
         .filter(|token| token.used_by.is_none());
-    writes.extend(unused.cloned().map(StoreWrite::Token));
-    let proven = equivocations.values().cloned();
-    writes.extend(proven.map(Box::new).map(StoreWrite::Equivocation));
+    writes.extend(unused_tokens.cloned().map(StoreWrite::Token));
+
+    let proofs = equivocations.values().cloned();
+    writes.extend(proofs.map(Box::new).map(StoreWrite::Equivocation));
     writes
 }
 
@@ -137,9 +152,10 @@ fn renumbered<'a>(trail: impl Iterator<Item = &'a Event>, new: &StoreContents) -
 }
 
 /// Returns `kept` with the entries that only the audit trails of `others` have. A site's own store
-/// may be older than its backup, or be of another timeline, and what operators did happened either way.
+/// may be older than its backup, or belong to another timeline, but the actions of operators that
+/// either one records did happen.
 pub fn with_trails_of(kept: &StoreContents, others: &[StoreContents]) -> StoreContents {
-    // An earlier restore has renumbered its entries, so the ID does not identify one.
+    // An earlier restore has renumbered its entries, so the ID does not identify an entry.
     let identity = |event: &Event| {
         let path = event.data.as_ref().map(|data| data["path"].to_string());
         (event.time.clone(), event.actor.clone(), path)
@@ -168,14 +184,16 @@ fn highest_number(stored: &StoreContents) -> u64 {
         .fold(stored.highest_node_number, u64::max)
 }
 
-/// Returns the records that keep revoked and expelled keys out. One whose label a new validator has gets the next number.
+/// Returns the records that keep revoked and expelled keys out. If a new validator has the label or
+/// number of such a record, the record is labelled with the number after `highest`.
 fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Vec<NodeRecord> {
     let mut records = Vec::new();
     for lost in old.nodes.values() {
-        let is_same = |node: &NodeRecord| node.public_key == lost.public_key;
-        if lost.approval != SeatApproval::Revoked || new.nodes.values().any(is_same) {
+        let has_same_key = |node: &NodeRecord| node.public_key == lost.public_key;
+        if lost.approval != SeatApproval::Revoked || new.nodes.values().any(has_same_key) {
             continue;
         }
+
         let mut member = lost.as_member();
         let collides =
             |node: &NodeRecord| node.label == lost.label || node.node_number == lost.node_number;
@@ -183,6 +201,7 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
             *highest += 1;
             member.node_id = NodeId::numbered(*highest);
         }
+
         records.push(NodeRecord {
             instance_label: None,
             approval: lost.approval,

@@ -8,19 +8,20 @@ use tokio::task::JoinSet;
 
 use crate::config::Config;
 
-/// Tokens that follow their files until the last clone is dropped.
+/// Tokens that are reloaded from their files until the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct AccessTokens {
     pub(crate) admin: TokenFile,
     pub(crate) read: Option<TokenFile>,
-    _following: Arc<JoinSet<()>>,
+    _reload_tasks: Arc<JoinSet<()>>,
 }
 
 impl AccessTokens {
+    /// Starts the tasks that reload the tokens when their files change.
     pub(crate) fn follow(admin: TokenFile, read: Option<TokenFile>) -> Self {
         let files = read.iter().chain([&admin]).cloned();
         Self {
-            _following: Arc::new(files.map(TokenFile::follow).collect()),
+            _reload_tasks: Arc::new(files.map(TokenFile::follow).collect()),
             admin,
             read,
         }

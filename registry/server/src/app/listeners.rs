@@ -17,21 +17,24 @@ use crate::config::Config;
 /// The open ports.
 pub(crate) struct Listeners {
     plain: TcpListener,
-    secured: Option<(TcpListener, ServerTls)>,
+    tls: Option<(TcpListener, ServerTls)>,
     addresses: (SocketAddr, Option<SocketAddr>),
 }
 
 impl Listeners {
     pub(crate) fn bind(config: &Config, ca: &CertificateAuthority) -> anyhow::Result<Self> {
         let plain =
-            http_server::bind(config.listen).map_err(|error| taken(config.listen, &error))?;
-        let secured = config.tls.map(|tls| listen_with_tls(tls, ca, config));
-        let secured = secured.transpose()?;
-        let tls_address = secured.as_ref().map(|(listener, _)| listener.local_addr());
+            http_server::bind(config.listen).map_err(|error| bind_error(config.listen, &error))?;
+        let tls = config
+            .tls
+            .map(|address| listen_with_tls(address, ca, config))
+            .transpose()?;
+
+        let tls_address = tls.as_ref().map(|(listener, _)| listener.local_addr());
         Ok(Self {
             addresses: (plain.local_addr()?, tls_address.transpose()?),
             plain,
-            secured,
+            tls,
         })
     }
 
@@ -40,15 +43,18 @@ impl Listeners {
         self.addresses
     }
 
+    /// Returns the expiry of the TLS certificate, if TLS is on.
     pub(crate) fn expiry(&self) -> Option<&Expiry> {
-        self.secured.as_ref().map(|(_, tls)| tls.expiry())
+        self.tls.as_ref().map(|(_, tls)| tls.expiry())
     }
 
-    /// Serves the routes on both ports, which share one limit on connections, until `ending` is cancelled.
+    /// Serves the routes on both ports until `ending` is cancelled. The ports share one limit on
+    /// connections.
     pub(crate) fn serve(self, tasks: &mut JoinSet<()>, router: Router, ending: &CancellationToken) {
         let server = http::server();
-        if let Some((listener, tls)) = self.secured {
-            let (server, router) = (server.clone(), router.clone());
+        if let Some((listener, tls)) = self.tls {
+            let server = server.clone();
+            let router = router.clone();
             tasks.spawn(server.serve_tls(listener, tls, router, ending.clone()));
         }
         tasks.spawn(server.serve(self.plain, router, ending.clone()));
@@ -61,8 +67,10 @@ fn listen_with_tls(
     ca: &CertificateAuthority,
     config: &Config,
 ) -> anyhow::Result<(TcpListener, ServerTls)> {
-    let listener = http_server::bind(address).map_err(|error| taken(address, &error));
-    let listener = listener.context("TLS_PORT")?;
+    let listener = http_server::bind(address)
+        .map_err(|error| bind_error(address, &error))
+        .context("TLS_PORT")?;
+
     let names = config.hosts.names();
     let certificate = ca.issue(names).context("a certificate for TLS_PORT")?;
     let tls = ServerTls::new(move || Ok(certificate.clone()))?;
@@ -71,7 +79,7 @@ fn listen_with_tls(
 }
 
 /// Returns the error for an address on which the registry cannot listen.
-fn taken(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
+fn bind_error(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
     let advice = match error.kind() {
         ErrorKind::AddrNotAvailable => {
             "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"

@@ -1,4 +1,4 @@
-//! The runtime that the settings name, with what it needs of them.
+//! Builds the node runtime that the settings select.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -13,12 +13,13 @@ use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime};
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    cluster_backup::OwnFiles,
+    cluster_backup::IdentityFiles,
     cluster_duties,
     config::{Config, NodeSettings, RuntimeKind},
 };
 
-/// Returns the runtime, which reports to `changes`. `address` is that of the registry; `tasks` gets what runs beside the runtime.
+/// Returns the runtime, which reports to `changes`. `address` is where the registry listens.
+/// Background tasks that accompany the runtime are spawned on `tasks`.
 ///
 /// # Errors
 /// When the runtime cannot be used, or the registry ends.
@@ -30,7 +31,9 @@ pub(super) async fn make(
     changes: &mpsc::Sender<RuntimeChange>,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Arc<dyn Runtime>> {
-    let (tokens, changes) = (registry.token_key().clone(), changes.clone());
+    let tokens = registry.token_key().clone();
+    let changes = changes.clone();
+
     let runtime: Arc<dyn Runtime> = match config.runtime {
         RuntimeKind::None => Arc::new(NoRuntime),
         RuntimeKind::Process => {
@@ -39,12 +42,12 @@ pub(super) async fn make(
         }
         RuntimeKind::Docker => {
             let options = docker_options(config, store_id, tokens);
-            match several(config, &options) {
-                engines if engines.is_empty() => Arc::new(DockerRuntime::new(options, changes)),
-                engines => {
-                    let known = registry.instances().await?;
-                    Arc::new(DockerEngines::new(engines, &known, &changes))
-                }
+            let engines = options_per_engine(config, &options);
+            if engines.is_empty() {
+                Arc::new(DockerRuntime::new(options, changes))
+            } else {
+                let known_instances = registry.instances().await?;
+                Arc::new(DockerEngines::new(engines, &known_instances, &changes))
             }
         }
         RuntimeKind::Kubernetes => {
@@ -64,11 +67,12 @@ pub(super) async fn make(
                     .options(store_id, url, tokens, environment)
             };
             let runtime = Arc::new(KubernetesRuntime::new(options, changes)?);
-            let own = OwnFiles::of(config);
+
+            let identity_files = IdentityFiles::of(config);
             tasks.spawn(cluster_duties::perform(
                 Arc::clone(&runtime),
                 registry.clone(),
-                own,
+                identity_files,
                 config.replica.is_some(),
             ));
             runtime
@@ -93,6 +97,7 @@ fn process_options(
         environment, files, ..
     } = config.nodes.clone();
     let own_url = format!("http://{}", SocketAddr::new(host, address.port()));
+
     ProcessOptions {
         binary: config.process.binary.clone(),
         nodes_dir: config.process.nodes_dir.clone(),
@@ -102,7 +107,7 @@ fn process_options(
         registry_url: config.docker.node_registry_url.clone().unwrap_or(own_url),
         tokens,
         limits: ProcessLimits {
-            // Without rights on the machine only whole processors can be kept from a process.
+            // Without privileges, a process can only be limited to a whole number of cores.
             cores: config.limits.node_cpus.map(|cpus| cpus.ceil() as usize),
             memory: config.limits.process_node_memory,
         },
@@ -137,17 +142,20 @@ fn docker_options(config: &Config, store_id: String, tokens: TokenDerivationKey)
 }
 
 /// Returns the options for each engine of DOCKER_HOSTS.
-fn several(config: &Config, options: &DockerOptions) -> Vec<DockerOptions> {
-    let engines = config.docker.engines.iter();
-    let engines = engines.map(|engine| DockerOptions {
-        host: engine.host.clone(),
-        // Each engine has the image under an id of its own.
-        image_file: config.data_dir.join(format!(
-            "node_image_{}",
-            engine.machine.name.replace('.', "-")
-        )),
-        machine: Some(engine.machine.clone()),
-        ..options.clone()
-    });
-    engines.collect()
+fn options_per_engine(config: &Config, options: &DockerOptions) -> Vec<DockerOptions> {
+    config
+        .docker
+        .engines
+        .iter()
+        .map(|engine| DockerOptions {
+            host: engine.host.clone(),
+            // Each engine has the image under an id of its own.
+            image_file: config.data_dir.join(format!(
+                "node_image_{}",
+                engine.machine.name.replace('.', "-")
+            )),
+            machine: Some(engine.machine.clone()),
+            ..options.clone()
+        })
+        .collect()
 }

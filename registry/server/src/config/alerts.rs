@@ -23,7 +23,7 @@ const SEVERITIES: [(&str, Severity); 3] = [
 pub struct AlertArgs {
     /// Webhook that receives alerts: `https://host/path` or `http://host:port/path`. If unset, none are sent.
     #[arg(long, env = "ALERT_WEBHOOK_URL", value_name = "URL")]
-    #[arg(value_parser = value::expecting("http://host:port/path or https://host/path", address), add = Secret)]
+    #[arg(value_parser = value::expecting("http://host:port/path or https://host/path", parse_http_url), add = Secret)]
     pub alert_webhook_url: Option<Url>,
     /// File with a secret of 16 characters or more: alerts are signed with it (HMAC-SHA256, header `axolotl-signature`).
     #[arg(long, env = "ALERT_WEBHOOK_SECRET_FILE", value_name = "FILE")]
@@ -69,7 +69,7 @@ impl AlertArgs {
         Some(proxy.ok()?.no_proxy(NoProxy::from_string(&exceptions)))
     }
 
-    /// Reads and checks the settings; `None` when no alerts are wanted or one of them is wrong.
+    /// Reads and checks the settings. Returns `None` if alerts are off or a setting is invalid.
     pub(super) fn read(&self, faults: &mut Faults) -> Option<AlertSettings> {
         let secret = faults.content(
             "ALERT_WEBHOOK_SECRET_FILE",
@@ -78,6 +78,7 @@ impl AlertArgs {
         let url = self.alert_webhook_url.clone()?;
         let ca = self.alert_webhook_ca_file.as_deref();
         let trust = ca.map_or(Ok(Trust::System), |file| Trust::from_file(file, |_| None));
+
         Some(AlertSettings {
             timer_divisor: 1,
             url,
@@ -90,7 +91,7 @@ impl AlertArgs {
     }
 }
 
-fn address(text: &str) -> Option<Url> {
+fn parse_http_url(text: &str) -> Option<Url> {
     Url::parse(text)
         .ok()
         .filter(|url| ["http", "https"].contains(&url.scheme()) && url.has_host())

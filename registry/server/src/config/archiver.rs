@@ -20,16 +20,18 @@ use clap::Args;
 use super::absolute;
 use crate::archiver::ArchiverCommand;
 
-/// This program, even after its file was replaced.
+/// The path of the running executable. It stays valid even if the program's file is replaced.
 pub(crate) const OWN_IMAGE: &str = "/proc/self/exe";
 /// Where the Compose file mounts the host's directory.
 const COMPOSE_MOUNT: &str = "/backup";
 /// Longest interval that `axolotl backup --every` takes.
 const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
-/// Lowest limit of the lag under test timers, which do not speed up the archiver.
+/// Lower bound on the backup lag that is tolerated. Test timers divide the tolerated lag, but do
+/// not speed up the archiver.
 const MIN_LAG_LIMIT: Duration = Duration::from_secs(10);
-/// The variables that the archiver gets. Others of the registry could point it at another chain.
-const PASSED_ON: &[&str] = &[
+/// The variables that the archiver gets. The registry's other variables could point the archiver at
+/// another chain.
+const INHERITED_VARIABLES: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
     "AWS_CA_BUNDLE",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
@@ -79,7 +81,7 @@ pub struct ArchiverArgs {
 }
 
 impl ArchiverArgs {
-    /// Returns when backups are overdue or lag; `given` is BACKUP_MAX_AGE.
+    /// Returns the limits at which backups count as overdue or lagging. `given` is BACKUP_MAX_AGE.
     pub(super) fn rules(&self, given: Option<BackupRules>, timer_divisor: u32) -> BackupRules {
         let mut rules = given.unwrap_or(BackupRules::DEFAULT);
         rules.is_continuous = self.backup_url.is_some();
@@ -90,6 +92,7 @@ impl ArchiverArgs {
         rules
     }
 
+    /// Returns the archiver's command, or `None` if BACKUP_URL is unset or cannot be used.
     pub(super) fn read(
         &self,
         sources: &Sources,
@@ -103,6 +106,7 @@ impl ArchiverArgs {
             ensure!(!is_pipe(file), "it is read again, so it cannot be a pipe");
             anyhow::Ok(user_file::read(file)?)
         });
+
         let text = self.backup_url.as_deref()?;
         if password_file.is_none() {
             faults.conflict(
@@ -110,19 +114,24 @@ impl ArchiverArgs {
                 "BACKUP_URL needs BACKUP_PASSWORD_FILE, since the backup is encrypted; keep a copy of that password elsewhere",
             );
         }
+
         // The fault does not repeat the value, into which a key may have been pasted.
         let url = faults.check("BACKUP_URL", text.parse::<BackupUrl>())?;
-        let url = located(url, sources.is_in_compose);
+        let url = resolve_url(url, sources.is_in_compose);
         if let BackupUrl::Directory(directory) = &url {
-            let own = [("DATA_DIR", data_dir), ("NODES_DIR", nodes_dir)];
-            let real = real_path(directory);
-            if let Some((name, _)) = own.iter().find(|(_, own)| real.starts_with(real_path(own))) {
+            let own_dirs = [("DATA_DIR", data_dir), ("NODES_DIR", nodes_dir)];
+            let backup_dir = real_path(directory);
+            let enclosing_dir = own_dirs
+                .iter()
+                .find(|(_, own_dir)| backup_dir.starts_with(real_path(own_dir)));
+            if let Some((name, _)) = enclosing_dir {
                 let why = format!(
                     "it is inside {name}, and would be lost with it; choose a directory on another disk"
                 );
                 faults.invalid("BACKUP_URL", directory.display(), why);
             }
         }
+
         let mut arguments: Vec<OsString> = vec![
             "backup".into(),
             url.to_string().into(),
@@ -144,17 +153,18 @@ impl ArchiverArgs {
             arguments.push("--credentials-file".into());
             arguments.push(absolute(file).into());
         }
+
         let variable = |name: &&'static str| Some((*name, sources.get(Role::Registry, name)?.text));
         Some(ArchiverCommand {
             program: OWN_IMAGE.into(),
             arguments,
-            environment: PASSED_ON.iter().filter_map(variable).collect(),
+            environment: INHERITED_VARIABLES.iter().filter_map(variable).collect(),
         })
     }
 }
 
 /// Returns where this process finds the backup.
-fn located(url: BackupUrl, is_in_compose: bool) -> BackupUrl {
+fn resolve_url(url: BackupUrl, is_in_compose: bool) -> BackupUrl {
     match url {
         BackupUrl::Directory(_) if is_in_compose => BackupUrl::Directory(COMPOSE_MOUNT.into()),
         BackupUrl::Directory(directory) => BackupUrl::Directory(absolute(&directory)),
@@ -162,7 +172,7 @@ fn located(url: BackupUrl, is_in_compose: bool) -> BackupUrl {
     }
 }
 
-/// Returns an absolute path without links and `..`. Its end need not exist.
+/// Returns an absolute path without links and `..`. Its last components need not exist.
 fn real_path(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut real, part| {
         if part == Component::ParentDir {

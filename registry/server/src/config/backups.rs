@@ -29,7 +29,7 @@ pub struct OnlineBackupArgs {
     /// Warn when there is no backup younger than this; `off` never warns [default: 36h or 1.5 times BACKUP_EVERY, whichever
     /// is longer, once there is a backup].
     #[arg(long, env = "BACKUP_MAX_AGE", value_name = "TIME")]
-    #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", max_age))]
+    #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", parse_max_age))]
     pub backup_max_age: Option<BackupRules>,
     /// File with the CAs (PEM) of nodes that serve JSON-RPC over TLS; backups are read from that port [default: the system's].
     #[arg(long, env = "CA_FILE", value_name = "FILE")]
@@ -52,6 +52,7 @@ impl OnlineBackupArgs {
             );
             Ok(password::read(file)?)
         });
+
         BackupConfig {
             password_file: file.map(absolute),
             ca_file: self.ca_file.as_deref().map(absolute),
@@ -60,7 +61,7 @@ impl OnlineBackupArgs {
     }
 }
 
-fn max_age(text: &str) -> Option<BackupRules> {
+fn parse_max_age(text: &str) -> Option<BackupRules> {
     if text.eq_ignore_ascii_case("off") {
         return Some(BackupRules::OFF);
     }

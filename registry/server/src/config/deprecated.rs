@@ -1,4 +1,4 @@
-//! Settings of release 6eadb4c that are no longer needed.
+//! Deprecated settings, which are accepted for compatibility with release 6eadb4c.
 
 use std::path::PathBuf;
 

@@ -16,14 +16,14 @@ use super::{
     engines::{self, EngineConfig},
 };
 
-/// Least memory that a node may be limited to: it needs that much at rest.
-pub(super) const MIN_MEMORY: u64 = 64 << 20;
+/// Lowest memory limit of a node: an idle node needs this much.
+pub(super) const MIN_MEMORY_BYTES: u64 = 64 << 20;
 /// Supported kinds of engine addresses.
-const HOSTS: [&str; 4] = ["unix://", "tcp://", "http://", "ssh://"];
-/// What [`is_name`] accepts.
-const A_NAME: &str = "letters, digits, '_', '.' and '-', a letter or digit first";
+const ENGINE_SCHEMES: [&str; 4] = ["unix://", "tcp://", "http://", "ssh://"];
+/// Describes what [`is_name`] accepts, for error messages.
+const EXPECTED_NAME: &str = "letters, digits, '_', '.' and '-', a letter or digit first";
 /// Where containers of the compose file find the registry.
-const REGISTRY_URL: &str = "http://registry:9090";
+const DEFAULT_REGISTRY_URL: &str = "http://registry:9090";
 
 /// Arguments of `docker-filter`.
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ pub struct DockerArgs {
     pub docker_cert_path: Option<PathBuf>,
     /// RUNTIME=docker: network of the nodes' containers; created if missing.
     #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
-    #[arg(value_parser = value::text(A_NAME, is_name), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::text(EXPECTED_NAME, is_name), add = Unused::WITHOUT_DOCKER)]
     pub docker_network: String,
     /// RUNTIME=docker: node image.
     #[arg(long, env = "DOCKER_IMAGE", default_value = "axolotl-node:latest")]
@@ -67,11 +67,11 @@ pub struct DockerArgs {
     pub docker_image: String,
     /// RUNTIME=docker: name prefix of the containers and volumes that the registry creates.
     #[arg(long, env = "DOCKER_NAME_PREFIX", default_value = "")]
-    #[arg(value_parser = value::text(A_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = Unused::ENGINE)]
+    #[arg(value_parser = value::text(EXPECTED_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = Unused::ENGINE)]
     pub docker_name_prefix: String,
     /// RUNTIME=docker: memory limit per node, such as 512m.
     #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
-    #[arg(value_parser = value::size(MIN_MEMORY), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = Unused::WITHOUT_DOCKER)]
     pub docker_node_memory: u64,
     /// REGISTRY_URL of the nodes that this registry starts: its URL, or those of all replicas, comma-separated [default:
     /// http://registry:9090, or its own address with RUNTIME=process].
@@ -98,7 +98,7 @@ pub struct DockerArgs {
 pub struct DockerConfig {
     /// Address of the engine.
     pub host: String,
-    /// Several engines, which are used instead.
+    /// Several engines, which are used instead of `host`.
     pub engines: Vec<EngineConfig>,
     /// Directory with the certificates for TLS.
     pub certificates: Option<PathBuf>,
@@ -110,7 +110,7 @@ pub struct DockerConfig {
     pub image: String,
     /// Prefix of the names of containers and volumes.
     pub name_prefix: String,
-    /// Most memory of a container, in bytes.
+    /// Memory limit of a container, in bytes.
     pub memory: u64,
     /// URLs at which nodes reach the registry, if they were given.
     pub node_registry_url: Option<String>,
@@ -123,21 +123,22 @@ pub struct DockerConfig {
 impl DockerConfig {
     pub(super) fn read(args: &DockerArgs, faults: &mut Faults) -> Self {
         engines::check(&args.docker_hosts, faults);
+
         let has_engines = !args.docker_hosts.is_empty();
         let node_registry_url = args.node_registry_url.as_ref().map(RegistryUrls::reveal);
-        if has_engines
-            && node_registry_url
-                .as_deref()
-                .is_none_or(|url| url == REGISTRY_URL)
-        {
+        let has_default_url = node_registry_url
+            .as_deref()
+            .is_none_or(|url| url == DEFAULT_REGISTRY_URL);
+        if has_engines && has_default_url {
             faults.conflict(&["NODE_REGISTRY_URL"], "NODE_REGISTRY_URL: with DOCKER_HOSTS it must be an address of this registry that all these machines \
                  reach, such as https://10.0.0.9:9443 with TLS_PORT=9443");
         }
+
         Self {
             host: args.docker_host.clone(),
             engines: args.docker_hosts.clone(),
             certificates: args.docker_cert_path.clone(),
-            // With several engines no other tool makes nodes.
+            // With several engines no other tool starts nodes, so there are none to wait for.
             genesis_timeout: if has_engines {
                 Duration::ZERO
             } else {
@@ -155,26 +156,30 @@ impl DockerConfig {
 
     /// Returns `REGISTRY_URL` for containers and pods.
     pub fn registry_url(&self) -> String {
-        let given = self.node_registry_url.as_deref();
-        given.unwrap_or(REGISTRY_URL).to_owned()
+        self.node_registry_url
+            .as_deref()
+            .unwrap_or(DEFAULT_REGISTRY_URL)
+            .to_owned()
     }
 
     /// Returns the zones in which this runtime can start nodes.
     pub fn zones(&self, runtime: RuntimeKind) -> BTreeSet<Zone> {
-        let engines = self.engines.iter();
-        let engines = engines.filter(|_| runtime == RuntimeKind::Docker);
-        let machines = engines.map(|engine| &engine.machine);
-        machines
-            .filter_map(|machine| machine.zone.clone())
+        if runtime != RuntimeKind::Docker {
+            return BTreeSet::new();
+        }
+
+        self.engines
+            .iter()
+            .filter_map(|engine| engine.machine.zone.clone())
             .collect()
     }
 }
 
 fn is_engine(host: &str) -> bool {
-    HOSTS.iter().any(|scheme| host.starts_with(scheme))
+    ENGINE_SCHEMES.iter().any(|scheme| host.starts_with(scheme))
 }
 
-/// Whether the engine accepts a text as a name; a path is none.
+/// Returns whether the Docker engine accepts `text` as a name. A path is never a name.
 pub(crate) fn is_name(text: &str) -> bool {
     let first = text.chars().next();
     let plain = |c: char| c.is_ascii_alphanumeric() || ['_', '.', '-'].contains(&c);
@@ -186,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_engine() {
+    fn names_follow_the_rules_of_the_docker_engine() {
         assert!(is_name("axolotl_blockchain") && is_name("a-1.b"));
         assert!(!is_name("") && !is_name("-a") && !is_name("a b") && !is_name("a/b"));
     }

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, str::FromStr};
 use axolotl_registry_core::instance::Machine;
 use axolotl_settings::Faults;
 
-/// Marks an address that the URL of an engine does not contain.
-const ADDRESS: &str = "?address=";
+/// Precedes the address of an engine's machine, if the engine's URL does not contain that address.
+const ADDRESS_PARAMETER: &str = "?address=";
 
 /// An engine, and its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,19 +40,22 @@ pub(super) fn check(engines: &[EngineConfig], faults: &mut Faults) {
     }
 }
 
+/// Parses `ZONE=URL`, optionally followed by `?address=HOST`.
 fn parse(entry: &str) -> Option<EngineConfig> {
     let (zone, rest) = entry.split_once('=')?;
-    let (url, address) = match rest.split_once(ADDRESS) {
+    let (url, address) = match rest.split_once(ADDRESS_PARAMETER) {
         Some((url, address)) => (url, Some(address)),
         None => (rest, None),
     };
-    let (scheme, place) = url.split_once("://")?;
-    let named = match scheme {
+
+    let (scheme, location) = url.split_once("://")?;
+    let url_host = match scheme {
         "unix" => None,
-        "tcp" | "ssh" => host_of(place),
+        "tcp" | "ssh" => host_of(location),
         _ => return None,
     };
-    let name = address.or(named).filter(|name| is_host(name))?;
+    let name = address.or(url_host).filter(|name| is_host(name))?;
+
     Some(EngineConfig {
         host: url.to_owned(),
         machine: Machine {
@@ -63,13 +66,13 @@ fn parse(entry: &str) -> Option<EngineConfig> {
 }
 
 /// Returns the host in `user@host:port/path`.
-fn host_of(place: &str) -> Option<&str> {
-    let authority = place.split('/').next()?;
+fn host_of(location: &str) -> Option<&str> {
+    let authority = location.split('/').next()?;
     let host = authority.rsplit('@').next()?;
     host.split(':').next()
 }
 
-/// Whether a text is a host name or an IPv4 address.
+/// Returns whether `text` is a host name or an IPv4 address.
 fn is_host(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
     !text.is_empty() && text.chars().all(plain)

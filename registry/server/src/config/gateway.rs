@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_a_fault() {
+    fn an_invalid_gateway_url_or_port_is_refused() {
         for url in [
             "rpc.example",
             "ftp://a",

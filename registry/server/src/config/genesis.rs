@@ -1,4 +1,4 @@
-//! What a genesis formed by this registry is made from.
+//! Settings of the genesis that this registry forms for a new chain.
 
 use std::{
     io,
@@ -61,22 +61,24 @@ pub struct GenesisArgs {
 /// Settings of the genesis.
 #[derive(Clone, Debug)]
 pub struct GenesisConfig {
-    /// What a genesis formed here is made from.
-    source: Source,
-    /// The standard contracts that it gets.
+    source: TemplateSource,
+    /// The standard contracts that are added to a new genesis.
     standard_contracts: Selection,
     /// The chain ID of a development chain, if one was chosen.
     dev_chain_id: Option<u64>,
 }
 
+/// Where the template of a new genesis comes from.
 #[derive(Clone, Debug)]
-enum Source {
+enum TemplateSource {
+    /// The built-in template of a development chain.
     Development(ConsensusTiming),
     /// A file and its content.
     Template(PathBuf, Box<TemplateFile>),
     /// A file that is read only for a new chain: reading takes long, and needs the data directory.
     LargeTemplate(PathBuf),
-    /// A pipe, or a file that cannot be used. That matters only if the store holds no chain.
+    /// A pipe, or a file that cannot be used. Reading is put off, because a fault matters only if
+    /// the store holds no chain.
     Deferred(PathBuf),
 }
 
@@ -85,7 +87,7 @@ enum Source {
 pub struct Prepared {
     /// What a genesis is formed from, if the store has none.
     pub template: GenesisTemplate,
-    /// Where the template that is named differs from the genesis in the store.
+    /// How the configured template differs from the genesis in the store.
     pub differences: Option<String>,
 }
 
@@ -105,9 +107,10 @@ impl GenesisConfig {
     pub(crate) const OWNERS_NEED_NO_RUNTIME: &str = "GENESIS_TEMPLATE_FILE: the template names owners, who start their own \
         validators; run `axolotl registry serve` with RUNTIME=none (docs/consortium.md)";
 
-    /// Returns whether the template names its validators' keys; `false` for a large one, which was not read yet.
+    /// Returns whether the template names its validators' keys. Returns `false` for a large
+    /// template, which has not been read yet.
     pub(super) fn names_validators(&self) -> bool {
-        matches!(&self.source, Source::Template(_, file) if !file.template.validator_keys().is_empty())
+        matches!(&self.source, TemplateSource::Template(_, file) if !file.template.validator_keys().is_empty())
     }
 
     /// Reads and checks the settings; `None` when one is wrong.
@@ -119,20 +122,21 @@ impl GenesisConfig {
     ) -> Option<Self> {
         let timing = timing(args, timer_divisor, faults);
         let source = match args.genesis_template_file.clone() {
-            None => Source::Development(timing),
-            Some(path) if is_large(&path) => Source::LargeTemplate(path),
-            Some(path) if is_pipe(&path) => Source::Deferred(path),
+            None => TemplateSource::Development(timing),
+            Some(path) if is_large(&path) => TemplateSource::LargeTemplate(path),
+            Some(path) if is_pipe(&path) => TemplateSource::Deferred(path),
             Some(path) => match read_template(&path) {
-                Ok(None) => Source::Development(timing),
-                Ok(Some(file)) => Source::Template(path, Box::new(file)),
-                Err(_) if has_store => Source::Deferred(path),
+                Ok(None) => TemplateSource::Development(timing),
+                Ok(Some(file)) => TemplateSource::Template(path, Box::new(file)),
+                Err(_) if has_store => TemplateSource::Deferred(path),
                 Err(fault) => {
                     faults.add(format!("{}: {fault}", setting(&path)));
                     return None;
                 }
             },
         };
-        if args.dev_chain_id.is_some() && !matches!(source, Source::Development(_)) {
+
+        if args.dev_chain_id.is_some() && !matches!(source, TemplateSource::Development(_)) {
             faults
                 .add("DEV_CHAIN_ID: GENESIS_TEMPLATE_FILE has its own chain ID; unset one of them");
         }
@@ -144,11 +148,13 @@ impl GenesisConfig {
         })
     }
 
-    /// Checks the settings against the chain in the store, or for a new one, and logs the fields that have no effect.
-    /// Returns what a genesis is formed from; the accounts of a large template go to `data_dir`.
+    /// Checks the settings against the `chain` in the store, or for a new chain, and logs the
+    /// fields that have no effect. Returns the template from which a genesis is formed. The
+    /// accounts of a large template are written to `data_dir`.
     ///
     /// # Errors
-    /// When no chain may be made from the template, or it was named for a development chain.
+    /// When no chain may be made from the template, or a different template is configured for an
+    /// existing development chain.
     pub fn prepare(
         &self,
         chain: Option<&GenesisDocument>,
@@ -161,6 +167,7 @@ impl GenesisConfig {
                 differences: None,
             });
         };
+
         staged::complete(data_dir, chain)?;
         let differences = self.compare(chain)?;
         ensure!(
@@ -173,8 +180,9 @@ impl GenesisConfig {
             "DEV_CHAIN_ID: the chain in DATA_DIR has chain ID {}; unset it, or start a new chain in another directory",
             chain.chain().id
         );
-        warn_of(&findings_in(chain.value()));
-        // No second genesis is ever formed.
+        log_findings(&findings_in(chain.value()));
+
+        // The template is only a placeholder, because no second genesis is ever formed.
         let template = GenesisTemplate::development(&ConsensusTiming::default());
         Ok(Prepared {
             template,
@@ -182,32 +190,37 @@ impl GenesisConfig {
         })
     }
 
-    /// Returns where the template differs from a formed chain. A file that was moved or edited must not keep the registry from
-    /// restarting, but nobody who names a template wants a chain whose keys are public.
+    /// Returns how the template differs from the genesis of an existing chain.
+    ///
+    /// Differences only cause a warning, because a file that was moved or edited must not keep the
+    /// registry from restarting. On a development chain they are an error: an operator who names a
+    /// template does not want a chain whose keys are public.
     fn compare(&self, chain: &GenesisDocument) -> anyhow::Result<Option<String>> {
         let is_development = chain.is_development();
         let summary = |file: &TemplateFile| {
             let found = file.differences(chain);
             (!found.is_empty()).then(|| GenesisDifference::summary(&found))
         };
+
         let (path, differences) = match &self.source {
-            Source::Development(_) => return Ok(None),
-            Source::Template(path, file) => (path, summary(file)),
-            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
-            Source::LargeTemplate(path) => (
+            TemplateSource::Development(_) => return Ok(None),
+            TemplateSource::Template(path, file) => (path, summary(file)),
+            // Comparing the accounts would delay each restart and failover, so that is left to
+            // `axolotl doctor`.
+            TemplateSource::LargeTemplate(path) => (
                 path,
                 chain
                     .has_alloc()
                     .then(|| "it has fewer accounts".to_owned()),
             ),
-            Source::Deferred(path) if is_development && is_pipe(path) => (
+            TemplateSource::Deferred(path) if is_development && is_pipe(path) => (
                 path,
                 read_template(path)
                     .with_context(|| setting(path))?
                     .as_ref()
                     .and_then(summary),
             ),
-            Source::Deferred(path) => {
+            TemplateSource::Deferred(path) => {
                 tracing::info!(
                     "{} is not read: the store has the genesis of chain {}",
                     setting(path),
@@ -216,6 +229,7 @@ impl GenesisConfig {
                 return Ok(None);
             }
         };
+
         if let Some(differences) = differences.clone() {
             ensure!(
                 !is_development,
@@ -229,42 +243,48 @@ impl GenesisConfig {
     }
 
     /// Reads a template through a copy, since a pipe has no size and cannot be read twice.
-    fn by_copy(&self, path: &Path, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+    fn read_via_copy(&self, path: &Path, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
         let copy = data_dir.join("genesis.piped");
         copy_text(path, &copy)?;
+
         let source = if is_large(&copy) {
-            Source::LargeTemplate(copy.clone())
+            TemplateSource::LargeTemplate(copy.clone())
         } else {
             let file = read_template(&copy)?
                 .context("it is empty; for a development chain, name no template")?;
-            Source::Template(path.to_owned(), Box::new(file))
+            TemplateSource::Template(path.to_owned(), Box::new(file))
         };
+
         let template = Self { source, ..*self }.for_new_chain(data_dir);
         remove_if_there(&copy)?;
         template
     }
 
+    /// Returns the checked template of a new chain, with the standard contracts added.
     fn for_new_chain(&self, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
         let checked = |path: &Path, file: &TemplateFile| {
-            warn_of(&file.for_new_chain().with_context(|| setting(path))?);
+            log_findings(&file.for_new_chain().with_context(|| setting(path))?);
             anyhow::Ok(file.template.clone())
         };
+
         let mut template = match &self.source {
-            Source::Development(timing) => {
+            TemplateSource::Development(timing) => {
                 let usual = GenesisTemplate::development(timing).funding_tools();
                 match self.dev_chain_id {
                     Some(chain_id) => usual.in_development_mode(chain_id),
                     None => usual,
                 }
             }
-            Source::Template(path, file) => checked(path, file)?,
-            Source::Deferred(path) => {
-                return self.by_copy(path, data_dir).with_context(|| setting(path));
+            TemplateSource::Template(path, file) => checked(path, file)?,
+            TemplateSource::Deferred(path) => {
+                return self
+                    .read_via_copy(path, data_dir)
+                    .with_context(|| setting(path));
             }
-            Source::LargeTemplate(path) => {
+            TemplateSource::LargeTemplate(path) => {
                 tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
-                let file = stage(path, data_dir, wall_ms() / 1_000);
-                let file = file.context("GENESIS_TEMPLATE_FILE")?;
+                let file =
+                    stage(path, data_dir, wall_ms() / 1_000).context("GENESIS_TEMPLATE_FILE")?;
                 ensure!(
                     self.standard_contracts
                         .contracts()
@@ -276,6 +296,7 @@ impl GenesisConfig {
                 checked(path, &file)?
             }
         };
+
         if let Some(alloc) = template.alloc_mut() {
             standard_contracts::add_to(alloc, self.standard_contracts);
         }
@@ -283,36 +304,39 @@ impl GenesisConfig {
     }
 }
 
+/// Returns the setting as error messages quote it.
 fn setting(path: &Path) -> String {
     format!("GENESIS_TEMPLATE_FILE={}", path.display())
 }
 
-fn warn_of(findings: &[Finding]) {
+fn log_findings(findings: &[Finding]) {
     for finding in findings {
         tracing::warn!("{finding}");
     }
 }
 
 fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> ConsensusTiming {
-    let (empty, least) = (args.empty_block_interval, args.min_block_interval);
-    if empty > Duration::from_millis(MAX_IDLE_INTERVAL_MS) {
+    let empty_interval = args.empty_block_interval;
+    let min_interval = args.min_block_interval;
+    if empty_interval > Duration::from_millis(MAX_IDLE_INTERVAL_MS) {
         let why = format!(
             "at most {} s; a longer interval needs a genesis template",
             MAX_IDLE_INTERVAL_MS / 1_000
         );
-        faults.invalid("EMPTY_BLOCK_INTERVAL", format_duration(empty), why);
+        faults.invalid("EMPTY_BLOCK_INTERVAL", format_duration(empty_interval), why);
     }
-    if least > empty {
+    if min_interval > empty_interval {
         let fault = format!(
             "MIN_BLOCK_INTERVAL={}: at most EMPTY_BLOCK_INTERVAL ({})",
-            format_duration(least),
-            format_duration(empty)
+            format_duration(min_interval),
+            format_duration(empty_interval)
         );
         faults.conflict(&["EMPTY_BLOCK_INTERVAL"], fault);
     }
+
     let mut timing = ConsensusTiming {
-        empty_block_interval_ms: empty.as_millis() as u64,
-        min_block_interval_ms: least.as_millis() as u64,
+        empty_block_interval_ms: empty_interval.as_millis() as u64,
+        min_block_interval_ms: min_interval.as_millis() as u64,
         ..ConsensusTiming::default()
     };
     for time in [
@@ -325,7 +349,8 @@ fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Consen
     timing
 }
 
-/// Reads a template and checks that nodes accept what is formed from it; `None` for an empty file.
+/// Reads a template and checks that nodes would accept a genesis formed from it. Returns `None` for
+/// an empty file.
 fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
     let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
     // The Compose file of release c010081 mounts /dev/null where no template is named.

@@ -16,6 +16,7 @@ pub struct HostArgs {
 }
 
 impl HostArgs {
+    /// Returns the configured names, and the host name of this machine.
     pub(super) fn own(&self) -> OwnHosts {
         let machine = uname().nodename().to_string_lossy().into_owned();
         OwnHosts::new(
@@ -47,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_local_names_and_those_of_the_setting_are_the_registrys() {
+    fn only_ip_addresses_local_names_and_configured_names_are_allowed() {
         let hosts = read(&["", " Registry.Example "]).unwrap();
         for own in [
             "127.0.0.1:9090",
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_a_fault() {
+    fn an_invalid_host_name_is_refused() {
         for wrong in ["https://registry.example", "registry.example:9090", "*"] {
             let faults = read(&[wrong]).unwrap_err();
             assert!(faults[0].starts_with("REGISTRY_HOSTS="), "{faults:?}");

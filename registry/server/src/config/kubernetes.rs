@@ -20,9 +20,10 @@ const ACCESS_MODES: [(&str, &str); 2] = [
     ("ReadWriteOnce", "ReadWriteOnce"),
     ("ReadWriteOncePod", "ReadWriteOncePod"),
 ];
-/// Longest prefix of names: with node and generation they stay below the 63 characters of a label.
-const MAX_PREFIX: usize = 30;
-const A_SIZE: &str = "a size such as 512Mi or 10Gi";
+/// Longest prefix of object names. With the node and the generation appended, a name stays below
+/// the 63 characters of a Kubernetes label.
+const MAX_PREFIX_LEN: usize = 30;
+const EXPECTED_SIZE: &str = "a size such as 512Mi or 10Gi";
 
 /// Arguments of RUNTIME=kubernetes.
 #[derive(Clone, Debug, Args)]
@@ -44,7 +45,7 @@ pub struct KubernetesArgs {
     pub kubernetes_storage_class: Option<String>,
     /// RUNTIME=kubernetes: size of each node's volume.
     #[arg(long, env = "KUBERNETES_STORAGE_SIZE", default_value = "10Gi")]
-    #[arg(value_parser = value::text(A_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.storage.size"))]
+    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.storage.size"))]
     pub kubernetes_storage_size: String,
     /// RUNTIME=kubernetes: size up to which a node's volume is expanded as it fills, such as 500Gi [default: no expansion].
     #[arg(long, env = "KUBERNETES_STORAGE_LIMIT")]
@@ -56,7 +57,7 @@ pub struct KubernetesArgs {
     pub kubernetes_access_mode: &'static str,
     /// RUNTIME=kubernetes: memory request and limit of each node.
     #[arg(long, env = "KUBERNETES_NODE_MEMORY", default_value = "512Mi")]
-    #[arg(value_parser = value::text(A_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.memory"))]
+    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.memory"))]
     pub kubernetes_node_memory: String,
     /// RUNTIME=kubernetes: whether the cluster assigns the user and group ids of pods, as OpenShift does: true or false.
     #[arg(long, env = "KUBERNETES_ASSIGNED_USER_IDS", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
@@ -88,6 +89,7 @@ impl KubernetesConfig {
                 "KUBERNETES_STORAGE_LIMIT={limit:?}: expected a size such as 500Gi, and at least KUBERNETES_STORAGE_SIZE ({size})"
             ));
         }
+
         let file = args
             .kubernetes_pod_template_file
             .as_deref()
@@ -138,11 +140,12 @@ impl KubernetesConfig {
 }
 
 impl KubernetesArgs {
-    /// Says what a Kubernetes cluster lacks; fails when that is something that the chain needs.
+    /// Returns a report of what the Kubernetes cluster lacks. Fails if the chain needs any of it.
     pub async fn check_cluster(&self) -> anyhow::Result<String> {
         let config = self.read()?;
         let tokens = TokenDerivationKey::derive(&KeyPair::generate());
         let options = config.options("check".to_owned(), String::new(), tokens, Vec::new());
+
         let report = check(&options).await?;
         anyhow::ensure!(
             report.is_complete(),
@@ -168,13 +171,13 @@ fn is_quantity(text: &str) -> bool {
     parse_quantity(text).is_some()
 }
 
-/// Whether names may begin with a text.
+/// Returns whether the names of Kubernetes objects may begin with `text`.
 fn is_prefix(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let first = text.chars().next();
     first.is_none_or(|c| c.is_ascii_lowercase())
         && text.chars().all(plain)
-        && text.len() <= MAX_PREFIX
+        && text.len() <= MAX_PREFIX_LEN
 }
 
 #[cfg(test)]
@@ -239,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_sizes_are_those_of_kubernetes() {
+    fn prefixes_and_sizes_follow_the_rules_of_kubernetes() {
         assert!(is_prefix("") && is_prefix("a-1-"));
         assert!(
             !is_prefix("A") && !is_prefix("-a") && !is_prefix("a_b") && !is_prefix(&"a".repeat(31))

@@ -5,13 +5,14 @@ use std::time::Duration;
 use axolotl_settings::{marks::Unused, value};
 use clap::Args;
 
-use super::docker::MIN_MEMORY;
+use super::docker::MIN_MEMORY_BYTES;
 
-/// Least space that a node's data may be limited to: the preallocated files of a new chain fit.
-const MIN_DISK: u64 = 256 << 20;
-/// Shortest trend of a disk: nodes measure theirs at most once a second.
+/// Lowest disk limit of a node: the preallocated files of a new chain must fit.
+const MIN_DISK_BYTES: u64 = 256 << 20;
+/// Shortest period from which disk growth is forecast: nodes measure their disks at most once a
+/// second.
 const MIN_FORECAST_WINDOW: Duration = Duration::from_secs(60);
-/// Fewest full copies: the last one must never be the only one.
+/// Fewest nodes that keep every block, so that the history never depends on a single copy.
 const MIN_FULL_COPIES: usize = 2;
 
 /// Limits of each node that the registry starts; `None`: there is no limit.
@@ -21,7 +22,7 @@ pub struct NodeLimits {
     #[arg(long, env = "NODE_CPUS", value_parser = value::within("a number", 0.05..=1_024.0))]
     pub node_cpus: Option<f64>,
     /// Disk space per node, such as 20g [default: the disk]. The registry warns before it is exhausted; DATA_BUDGET prunes.
-    #[arg(long, env = "NODE_DISK", value_parser = value::size(MIN_DISK))]
+    #[arg(long, env = "NODE_DISK", value_parser = value::size(MIN_DISK_BYTES))]
     pub node_disk: Option<u64>,
     /// Period whose growth predicts when a disk is full.
     #[arg(long, env = "DISK_FORECAST_WINDOW", default_value = "6h")]
@@ -33,6 +34,6 @@ pub struct NodeLimits {
     pub full_copies: Option<usize>,
     /// RUNTIME=process: memory limit per node, such as 512m [default: all]. A node that exceeds it is restarted.
     #[arg(long, env = "PROCESS_NODE_MEMORY")]
-    #[arg(value_parser = value::size(MIN_MEMORY), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = Unused::WITH_DOCKER)]
     pub process_node_memory: Option<u64>,
 }

@@ -31,9 +31,11 @@ pub struct ObserverArgs {
 
 impl ObserverArgs {
     pub(super) fn read(&self, faults: &mut Faults) -> ObserverRules {
-        let (min, max) = (self.min_observers, self.max_observers);
+        let min = self.min_observers;
+        let max = self.max_observers;
         let reads = self.observer_target_rps.map(LoadTarget::ReadsPerSecond);
         let cpu = self.observer_target_cpu.map(LoadTarget::CpuPercent);
+
         if min > max {
             faults.conflict(
                 &["MAX_OBSERVERS"],
@@ -46,6 +48,7 @@ impl ObserverArgs {
         if cpu.is_some() && min == 0 {
             faults.conflict(&["MIN_OBSERVERS"], "OBSERVER_TARGET_CPU: needs MIN_OBSERVERS=1 at least, since the first observer measures the load");
         }
+
         ObserverRules {
             min,
             max,

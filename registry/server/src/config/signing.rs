@@ -1,4 +1,4 @@
-//! Where the authority key lies, if not in the registry's directory.
+//! Settings of an external signer, which holds the authority key in place of the registry.
 
 use std::path::PathBuf;
 
@@ -37,8 +37,8 @@ pub struct SigningArgs {
 impl SigningArgs {
     /// Returns the program, if the settings name one.
     pub fn command(&self) -> Option<SigningCommand> {
-        let program = self.authority_command.as_deref().map(absolute);
-        let (program, key) = program.zip(self.authority_public_key)?;
+        let program = self.authority_command.as_deref().map(absolute)?;
+        let key = self.authority_public_key?;
         Some(SigningCommand::new(program, key))
     }
 }

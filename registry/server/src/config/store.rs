@@ -76,12 +76,15 @@ impl StoreArgs {
             &self.store_key_file,
         ]
         .map(|file| file.clone().filter(|name| !name.as_os_str().is_empty()));
+
         let address = self.store_url.clone();
         let has_files = ca.is_some() || certificate.is_some() || key.is_some();
         if has_files && !address.as_ref().is_some_and(EtcdAddress::uses_tls) {
             let fault = "STORE_CA_FILE, STORE_CERT_FILE and STORE_KEY_FILE need a STORE_URL that begins with etcds://";
             faults.conflict(&["STORE_URL"], fault);
         }
+
+        // Record the faults of all files before returning for any of them.
         let trust = ca.map_or(Ok(Trust::System), |file| Trust::following(file, |_| None));
         let trust = trust.map_err(|fault| faults.add(format!("STORE_CA_FILE: {fault}")));
         let identity = match (certificate, key) {
@@ -93,6 +96,7 @@ impl StoreArgs {
         };
         let identity = identity
             .map_err(|fault| faults.add(format!("STORE_CERT_FILE, STORE_KEY_FILE: {fault}")));
+
         Some(EtcdSettings {
             address: address?,
             trust: trust.ok()?.for_etcd(),
@@ -102,7 +106,8 @@ impl StoreArgs {
 }
 
 impl ReplicaArgs {
-    /// Reads and checks the settings; `None` for a registry with an embedded store, or when one is wrong.
+    /// Reads and checks the settings. Returns `None` if the store is embedded, or a setting is
+    /// invalid.
     pub(super) fn read(
         &self,
         plain: SocketAddr,
@@ -110,24 +115,23 @@ impl ReplicaArgs {
         faults: &mut Faults,
     ) -> Option<ReplicaConfig> {
         let etcd = self.store.read(faults)?;
-        if tls
-            .iter()
-            .chain([&plain])
-            .any(|address| address.port() == 0)
-        {
+
+        let has_ephemeral_port = plain.port() == 0 || tls.is_some_and(|tls| tls.port() == 0);
+        if has_ephemeral_port {
             faults.add("PORT, TLS_PORT: a replica needs fixed ports, not 0");
         }
+
         let (scheme, address) = tls.map_or(("http", plain), |tls| ("https", tls));
-        let default = match address.ip().is_unspecified() {
-            true => {
-                let host = uname().nodename().to_string_lossy().into_owned();
-                format!("{scheme}://{host}:{}", address.port())
-            }
-            false => format!("{scheme}://{address}"),
+        let default_url = if address.ip().is_unspecified() {
+            let host = uname().nodename().to_string_lossy().into_owned();
+            format!("{scheme}://{host}:{}", address.port())
+        } else {
+            format!("{scheme}://{address}")
         };
-        let text = self.replica_url.as_deref().unwrap_or(&default);
-        let fits = |url: &Url| ["http", "https"].contains(&url.scheme()) && url.path() == "/";
-        let url = Url::parse(text).ok().filter(fits);
+
+        let text = self.replica_url.as_deref().unwrap_or(&default_url);
+        let is_valid = |url: &Url| ["http", "https"].contains(&url.scheme()) && url.path() == "/";
+        let url = Url::parse(text).ok().filter(is_valid);
         if url.is_none() {
             faults.add(format!(
                 "REPLICA_URL={text:?}: expected https://host:port or http://host:port"

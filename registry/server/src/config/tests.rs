@@ -9,7 +9,7 @@ fn read(flags: &[&str]) -> Result<Config, Faults> {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_contract() {
+fn settings_have_their_expected_defaults() {
     let config = read(&[]).unwrap();
     let rules = &config.rules;
     assert_eq!(config.listen.port(), 9090);
@@ -52,7 +52,7 @@ fn spares_are_bounded_and_come_on_top_of_the_maximum() {
 }
 
 #[test]
-fn plain_http_for_other_machines_is_warned_of_unless_it_is_meant() {
+fn exposed_plain_http_causes_a_warning_unless_it_is_intended() {
     let warns = |flags: &[&str]| read(flags).unwrap().rules.exposes_plain_http;
     assert!(!warns(&[]));
     assert!(!warns(&["--tls-port", "9443"]));

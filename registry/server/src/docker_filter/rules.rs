@@ -1,7 +1,8 @@
 //! What passes the filter. Everything that is not named here is refused.
 //!
-//! The engine reads names of fields without regard to case. So a field that is not known here must be empty, whatever it is called. Where an
-//! empty value means something, no other spelling of the name passes.
+//! The engine ignores the case of field names, so an unknown field could be another spelling of a
+//! dangerous one. An unknown field must therefore be empty. If even an empty value of a field has
+//! an effect, no other spelling of that field's name passes.
 
 use axolotl_registry_docker::NETWORK_LABEL;
 use reqwest::Method;
@@ -11,20 +12,20 @@ use crate::config::is_name;
 
 /// What a call needs before it passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Needs<'a> {
-    /// Nothing: it shows what a registry must see.
+pub(super) enum Requirement<'a> {
+    /// Nothing: the call only reads what a registry must see.
     Nothing,
     /// The container belongs to the network.
     OwnContainer(&'a str),
     /// The volume belongs to the network.
     OwnVolume(&'a str),
-    /// The body asks for nothing but what nodes have.
-    Body(Made),
+    /// The body of a `create` call asks for no more than nodes need.
+    Body(ObjectKind),
 }
 
-/// What a call makes.
+/// The kind of object that a call creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Made {
+pub(super) enum ObjectKind {
     /// A container.
     Container,
     /// A volume.
@@ -47,11 +48,13 @@ pub(super) enum Denied {
     Foreign { name: String },
 }
 
-/// Returns what a call needs.
-pub(super) fn needs<'a>(method: &Method, path: &'a str) -> Result<Needs<'a>, Denied> {
+/// Returns the condition under which a call passes, or denies a call that no registry makes.
+pub(super) fn requirement<'a>(method: &Method, path: &'a str) -> Result<Requirement<'a>, Denied> {
     let denied = || Denied::Call {
         call: format!("{method} {path:?}"),
     };
+
+    // Refuse escapes and dot segments, with which the engine could see another path.
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let is_plain = |part: &&str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-:@".contains(&byte);
@@ -60,36 +63,39 @@ pub(super) fn needs<'a>(method: &Method, path: &'a str) -> Result<Needs<'a>, Den
     if !parts.iter().all(is_plain) {
         return Err(denied());
     }
+
+    // Skip an API version such as `v1.47`.
     let is_version = |part: &&str| {
-        let number = part.strip_prefix('v');
-        number.is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
+        part.strip_prefix('v')
+            .is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
     };
     let parts = match parts.split_first() {
         Some((first, rest)) if is_version(first) => rest,
         _ => &parts[..],
     };
-    // Of a container or volume.
+
+    // The name of the container or volume, if the call concerns one.
     let name = parts.get(1).copied().unwrap_or_default();
     Ok(match (method.as_str(), parts) {
         ("GET" | "HEAD", ["_ping"])
         | ("GET", ["version" | "events" | "volumes"])
         | ("GET", ["containers", "json"])
         | ("GET", ["images", .., "json"])
-        | ("GET", ["networks" | "volumes", _]) => Needs::Nothing,
+        | ("GET", ["networks" | "volumes", _]) => Requirement::Nothing,
         ("GET", ["containers", _, "json"])
         | ("POST", ["containers", _, "start" | "stop" | "kill" | "rename"])
         | ("PUT", ["containers", _, "archive"])
-        | ("DELETE", ["containers", _]) => Needs::OwnContainer(name),
-        ("DELETE", ["volumes", _]) => Needs::OwnVolume(name),
-        ("POST", ["containers", "create"]) => Needs::Body(Made::Container),
-        ("POST", ["volumes", "create"]) => Needs::Body(Made::Volume),
-        ("POST", ["networks", "create"]) => Needs::Body(Made::Network),
+        | ("DELETE", ["containers", _]) => Requirement::OwnContainer(name),
+        ("DELETE", ["volumes", _]) => Requirement::OwnVolume(name),
+        ("POST", ["containers", "create"]) => Requirement::Body(ObjectKind::Container),
+        ("POST", ["volumes", "create"]) => Requirement::Body(ObjectKind::Volume),
+        ("POST", ["networks", "create"]) => Requirement::Body(ObjectKind::Network),
         _ => return Err(denied()),
     })
 }
 
-/// Fields of a container that may have any value: they concern its inside.
-const INSIDE: [&str; 17] = [
+/// Fields of a container that may have any value: they affect only the container's inside.
+const FREE_CONTAINER_FIELDS: [&str; 17] = [
     "AttachStderr",
     "AttachStdout",
     "Cmd",
@@ -110,7 +116,7 @@ const INSIDE: [&str; 17] = [
 ];
 
 /// Fields of `HostConfig` that may have any value: limits, names and published ports.
-const LIMITS: [&str; 27] = [
+const FREE_HOST_CONFIG_FIELDS: [&str; 27] = [
     "AutoRemove",
     "CapDrop",
     "CgroupnsMode",
@@ -151,7 +157,8 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Fields whose empty value is not the same as their absence: it clears the engine's default, or what was checked here.
+/// Fields for which an empty value differs from absence: the empty value clears the engine's
+/// default, or a value that was checked here.
 const CLEARED_BY_EMPTY: [&str; 7] = [
     "HostConfig",
     "Labels",
@@ -162,21 +169,21 @@ const CLEARED_BY_EMPTY: [&str; 7] = [
     "Type",
 ];
 
-/// Whether the engine may read `name` as one of [`CLEARED_BY_EMPTY`] although it is spelled differently. Go also folds some
-/// letters outside of ASCII, such as the Kelvin sign.
+/// Returns whether the engine may read `name` as one of [`CLEARED_BY_EMPTY`] although it is spelled
+/// differently. Go's case folding also covers some non-ASCII letters, such as the Kelvin sign.
 fn is_disguised(name: &str) -> bool {
     let resembles = |field: &&str| name != *field && name.eq_ignore_ascii_case(field);
     !name.is_ascii() || CLEARED_BY_EMPTY.iter().any(resembles)
 }
 
-/// Checks each field that is not empty.
-fn check(
+/// Denies the first field whose name is disguised, or that is neither empty nor allowed.
+fn check_fields(
     fields: &Map<String, Value>,
-    mut fits: impl FnMut(&str, &Value) -> bool,
+    mut is_allowed: impl FnMut(&str, &Value) -> bool,
 ) -> Result<(), Denied> {
     let wrong = fields
         .iter()
-        .find(|(name, value)| is_disguised(name) || !(is_empty(value) || fits(name, value)));
+        .find(|(name, value)| is_disguised(name) || !(is_empty(value) || is_allowed(name, value)));
     wrong.map_or(Ok(()), |(name, _)| {
         Err(Denied::Field {
             field: name.clone(),
@@ -184,38 +191,44 @@ fn check(
     })
 }
 
-/// Whether a value is an object, and each of its fields fits.
-fn is_object(value: &Value, fits: impl FnMut(&str, &Value) -> bool) -> bool {
-    let fields = value.as_object();
-    fields.is_some_and(|fields| check(fields, fits).is_ok())
+/// Returns whether `value` is an object that passes [`check_fields`].
+fn is_object_of(value: &Value, is_allowed: impl FnMut(&str, &Value) -> bool) -> bool {
+    value
+        .as_object()
+        .is_some_and(|fields| check_fields(fields, is_allowed).is_ok())
 }
 
-fn is_labelled(labels: Option<&Value>, network: &str) -> Result<(), Denied> {
-    match labels.is_some_and(|labels| labels[NETWORK_LABEL] == network) {
-        true => Ok(()),
-        false => Err(Denied::Field {
+fn check_network_label(labels: Option<&Value>, network: &str) -> Result<(), Denied> {
+    if labels.is_some_and(|labels| labels[NETWORK_LABEL] == network) {
+        Ok(())
+    } else {
+        Err(Denied::Field {
             field: format!("Labels.{NETWORK_LABEL}"),
-        }),
+        })
     }
 }
 
-/// Checks a container that is to be made. Returns the volumes that it mounts.
+/// Checks a request to create a container. Returns the volumes that the container mounts.
 pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
-    is_labelled(body.get("Labels"), network)?;
-    let own_endpoints = |name: &str, value: &Value| {
+    check_network_label(body.get("Labels"), network)?;
+
+    let joins_only_own_network = |name: &str, value: &Value| {
         let mut networks = value.as_object().into_iter().flat_map(Map::keys);
         name == "EndpointsConfig" && networks.all(|name| name == network)
     };
-    check(body, |name, value| match name {
+    check_fields(body, |name, value| match name {
         "Labels" | "HostConfig" => value.is_object(),
-        "NetworkingConfig" => is_object(value, own_endpoints),
-        _ => INSIDE.contains(&name),
+        "NetworkingConfig" => is_object_of(value, joins_only_own_network),
+        _ => FREE_CONTAINER_FIELDS.contains(&name),
     })?;
+
     let mut volumes = Vec::new();
     let Some(host) = body.get("HostConfig").and_then(Value::as_object) else {
         return Ok(volumes);
     };
-    // An empty list would show what the engine hides from containers.
+
+    // These lists replace the engine's defaults, so an empty one would expose the paths that the
+    // engine hides from containers.
     for (field, hidden) in [
         ("MaskedPaths", "/proc/kcore"),
         ("ReadonlyPaths", "/proc/sys"),
@@ -223,8 +236,11 @@ pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<
     ] {
         let paths = host.get(field).filter(|paths| !paths.is_null());
         let hides = |paths: &Value| {
-            let mut paths = paths.as_array().into_iter().flatten();
-            paths.any(|path| path == hidden)
+            paths
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|path| path == hidden)
         };
         if paths.is_some_and(|paths| !hides(paths)) {
             return Err(Denied::Field {
@@ -232,60 +248,66 @@ pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<
             });
         }
     }
-    check(host, |name, value| match name {
+
+    check_fields(host, |name, value| match name {
         "MaskedPaths" | "ReadonlyPaths" => true,
         "NetworkMode" => value == network,
         "Runtime" => value == "runc",
         "IpcMode" => value == "private",
-        "LogConfig" => is_object(value, |name, value| match name {
+        "LogConfig" => is_object_of(value, |name, value| match name {
             "Type" => ["json-file", "local", "none"]
                 .iter()
                 .any(|kind| value == kind),
             _ => name == "Config",
         }),
-        "SecurityOpt" => all(value, |option| {
+        "SecurityOpt" => is_array_of(value, |option| {
             option == "no-new-privileges" || option == "no-new-privileges:true"
         }),
-        "Mounts" => all(value, |mount| {
+        "Mounts" => is_array_of(value, |mount| {
             volumes.extend(mount["Source"].as_str().map(str::to_owned));
             let is_volume = mount["Type"] == "volume" && !is_empty(&mount["Source"]);
             let known = ["Type", "Source", "Target", "ReadOnly"];
-            is_volume && is_object(mount, |name, _| known.contains(&name))
+            is_volume && is_object_of(mount, |name, _| known.contains(&name))
         }),
-        "Binds" => all(value, |bind| {
+        "Binds" => is_array_of(value, |bind| {
             let source = bind.as_str().and_then(|bind| bind.split_once(':'));
             let source = source.map(|(source, _)| source);
             volumes.extend(source.map(str::to_owned));
             source.is_some_and(is_name)
         }),
-        _ => LIMITS.contains(&name),
+        _ => FREE_HOST_CONFIG_FIELDS.contains(&name),
     })?;
-    match volumes.iter().all(|name| is_name(name)) {
-        true => Ok(volumes),
-        false => Err(Denied::Field {
+
+    if volumes.iter().all(|name| is_name(name)) {
+        Ok(volumes)
+    } else {
+        Err(Denied::Field {
             field: "Mounts".to_owned(),
-        }),
+        })
     }
 }
 
-/// Whether a value is a list of which each item fits.
-fn all(value: &Value, fits: impl FnMut(&Value) -> bool) -> bool {
-    value.as_array().is_some_and(|items| items.iter().all(fits))
+/// Returns whether `value` is an array whose items are all allowed.
+fn is_array_of(value: &Value, is_allowed: impl FnMut(&Value) -> bool) -> bool {
+    value
+        .as_array()
+        .is_some_and(|items| items.iter().all(is_allowed))
 }
 
-/// Checks a volume that is to be made: a plain one, since options can make it a directory of the machine.
+/// Checks a request to create a volume. Driver options are refused, because they can map the volume
+/// to a directory of the host.
 pub(super) fn volume(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
-    is_labelled(body.get("Labels"), network)?;
-    check(body, |name, value| match name {
+    check_network_label(body.get("Labels"), network)?;
+    check_fields(body, |name, value| match name {
         "Driver" => value == "local",
         _ => name == "Name" || name == "Labels",
     })?;
     Ok(Vec::new())
 }
 
-/// Checks a network that is to be made: a bridge with the name of the registry's.
+/// Checks a request to create a network, which must be a bridge named like the registry's network.
 pub(super) fn network(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
-    check(body, |name, value| match name {
+    check_fields(body, |name, value| match name {
         "Name" => value == network,
         "Driver" => value == "bridge",
         _ => name == "Labels",

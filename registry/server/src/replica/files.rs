@@ -1,4 +1,5 @@
-//! Gives a standby the files that the active registry keeps beside its store: the join token, and a genesis too large for it.
+//! Gives a standby the files that the active registry keeps beside its store: the join token, and
+//! a genesis that is too large for the store.
 
 use std::{
     path::{Path, PathBuf},
@@ -40,6 +41,7 @@ pub(super) async fn follow(
     http: reqwest::Client,
     mut changes: watch::Receiver<u64>,
 ) {
+    // Only the first of consecutive failures is logged.
     let mut has_failed = false;
     while changes.changed().await.is_ok() {
         match refresh(&replica, &http).await {
@@ -60,17 +62,21 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     let store = Store::shared(SharedTables::load(&replica.etcd).await?);
     replica.check_store(&store)?;
     let data_dir = &replica.config.data_dir;
+
     if let Some(id) = store.join_token()? {
-        let key = replica.derived.tokens.clone();
+        let key = replica.derived_keys.tokens.clone();
         let token = key.with_imported(store.imported_join_token()?).token(id);
         let shared = replica.config.deprecated.join_token_file();
         join_token::publish(&token, &data_dir.join("join_token"), shared.as_deref())?;
     }
-    let large = store.genesis()?.and_then(|genesis| genesis.hash);
+
+    // The store holds the hash of the genesis only if the genesis is too large for the store.
+    let large_genesis_hash = store.genesis()?.and_then(|genesis| genesis.hash);
     let leadership = replica.leadership.borrow().clone();
-    match (large, leadership) {
+    match (large_genesis_hash, leadership) {
         (Some(hash), Leadership::Other(active, _)) if !data_dir.join(GENESIS_FILE).exists() => {
-            // Nodes can join with the summary alone, and a chain may have been adopted from it.
+            // Fetch the summary first. Nodes can join with the summary alone, and the chain may
+            // have been adopted from the summary.
             if !data_dir.join(SUMMARY_FILE).exists()
                 && let Ok(response) = get(replica, http, active.join("genesis/summary")?).await
             {
@@ -81,6 +87,7 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
                 ensure!(found == hash, "its genesis has hash {found}, not {hash}");
                 write_atomic(&data_dir.join(SUMMARY_FILE), &text)?;
             }
+
             let part = download(replica, http, &active).await?;
             let data_dir = data_dir.clone();
             spawn_blocking(move || install(&part, &data_dir, hash)).await?
@@ -89,6 +96,7 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     }
 }
 
+/// Sends a GET request with the admin token.
 async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Result<Response> {
     let Some(token) = replica.tokens.admin.outgoing() else {
         anyhow::bail!("ADMIN_TOKEN_FILE holds no valid token");
@@ -99,6 +107,7 @@ async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Res
         .error_for_status()?)
 }
 
+/// Downloads the genesis to a temporary file, and returns the file's path.
 async fn download(
     replica: &Replica,
     http: &reqwest::Client,
@@ -106,8 +115,10 @@ async fn download(
 ) -> anyhow::Result<PathBuf> {
     let mut response = get(replica, http, from.join("genesis")?).await?;
     let part = replica.config.data_dir.join("genesis.part");
-    let file = fs::File::create(&part).await;
-    let mut file = file.with_context(|| part.display().to_string())?;
+    let mut file = fs::File::create(&part)
+        .await
+        .with_context(|| part.display().to_string())?;
+
     while let Some(chunk) = timeout(READ_TIMEOUT, response.chunk()).await?? {
         file.write_all(&chunk).await?;
     }
@@ -115,7 +126,7 @@ async fn download(
     Ok(part)
 }
 
-/// Gives a downloaded genesis its name, if it has the hash in the store.
+/// Moves a downloaded genesis into place, if it has the `hash` that the store records.
 fn install(part: &Path, data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
     let head = read_genesis(part, data_dir)?;
     let found = head.document.hash();

@@ -36,12 +36,13 @@ use crate::app::{AccessTokens, Listeners};
 /// Timeout for connecting to the active replica.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A leader key with this replica's URL that lasts longer is not a leftover.
-const NAMESAKE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(5);
+/// How long a leader key with this replica's URL may be a leftover of its previous run. After that,
+/// another replica must be announcing the same URL.
+const DUPLICATE_URL_TIMEOUT: Duration = LEASE_TTL.saturating_mul(5);
 
 /// Returns a client for other replicas.
 pub(super) fn client(replica: &Replica) -> reqwest::Result<reqwest::Client> {
-    let ca = replica.derived.ca.hash();
+    let ca = replica.derived_keys.ca.hash();
     http_client::trusting(Trust::Registry(Arc::new(move || Some(ca))))
         .connect_timeout(CONNECT_TIMEOUT)
         .redirect(redirect::Policy::none())
@@ -49,10 +50,11 @@ pub(super) fn client(replica: &Replica) -> reqwest::Result<reqwest::Client> {
         .build()
 }
 
-/// Stands by until this replica wins the election. Returns its lease and the start of its term; `None` after `stop`.
+/// Stands by until this replica wins the election. Returns its candidacy and the etcd revision at
+/// which its term starts, or `None` once `stop` is cancelled.
 pub(super) async fn run(
     replica: &Arc<Replica>,
-    handicap: Duration,
+    min_campaign_delay: Duration,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<(Candidacy, Revision)>> {
     let http = client(replica)?;
@@ -63,32 +65,37 @@ pub(super) async fn run(
         metrics: replica.metrics.clone(),
         admin_token: replica.tokens.admin.clone(),
         read_token: replica.tokens.read.clone(),
-        secret: secret(&replica.derived.tokens),
+        secret: secret(&replica.derived_keys.tokens),
     });
-    let (mut tasks, closing) = (JoinSet::new(), CancellationToken::new());
-    let own = operators_router(&replica.tokens.admin, router.clone());
+
+    let mut tasks = JoinSet::new();
+    let closing = CancellationToken::new();
+    let control_router = operators_router(&replica.tokens.admin, router.clone());
     tasks.spawn(control_socket::serve(
         replica.config.data_dir.clone(),
-        own,
+        control_router,
         closing.clone(),
     ));
-    Listeners::bind(&replica.config, &replica.derived.ca)?.serve(&mut tasks, router, &closing);
+    Listeners::bind(&replica.config, &replica.derived_keys.ca)?.serve(&mut tasks, router, &closing);
+
     let changes = watch::Sender::new(0);
     tasks.spawn(files::follow(
         Arc::clone(replica),
         http,
         changes.subscribe(),
     ));
+
     let mut standby = Standby {
         replica,
         candidacy: None,
         vacant_since: None,
-        namesake_since: None,
-        handicap,
-        is_checked: false,
-        changes,
+        duplicate_url_since: None,
+        min_campaign_delay,
+        is_store_checked: false,
+        store_change_count: changes,
     };
     let elected = stop.run_until_cancelled(standby.await_election()).await;
+
     closing.cancel();
     // Frees the ports for the term.
     tasks.shutdown().await;
@@ -104,13 +111,13 @@ struct Standby<'a> {
     /// Since when this replica has seen no leader.
     vacant_since: Option<Instant>,
     /// Since when the leader has had this replica's URL, in every poll.
-    namesake_since: Option<Instant>,
+    duplicate_url_since: Option<Instant>,
     /// How long the leader key must be vacant before this replica campaigns, at least.
-    handicap: Duration,
+    min_campaign_delay: Duration,
     /// Whether the store is known to belong to this replica's key.
-    is_checked: bool,
+    is_store_checked: bool,
     /// The store's count of changes, as seen while another replica was active.
-    changes: watch::Sender<u64>,
+    store_change_count: watch::Sender<u64>,
 }
 
 impl Standby<'_> {
@@ -120,9 +127,10 @@ impl Standby<'_> {
                 Ok(Some(elected)) => return Ok(elected),
                 Ok(None) => {}
                 Err(error) => match etcd_error(&error) {
-                    // A replica that has never reached the store more likely has a wrong address or certificate.
+                    // Wait out an etcd failure only if this replica has reached the store before.
+                    // Otherwise a wrong address or certificate is the more likely cause.
                     Some(cause) if self.has_seen_store() => {
-                        self.namesake_since = None;
+                        self.duplicate_url_since = None;
                         self.replica.publish(Leadership::Unknown(cause.clone()));
                     }
                     _ => return Err(error),
@@ -136,73 +144,95 @@ impl Standby<'_> {
         self.replica.witness.get() != StoreRollbackWitness::default()
     }
 
+    /// Reads the state of the election, renews the candidacy, and campaigns if the leader key has
+    /// been vacant for long enough. Returns the candidacy and the start of its term if it won.
     async fn poll(&mut self) -> anyhow::Result<Option<(Candidacy, Revision)>> {
         let replica = self.replica;
         let asked_ms = wall_ms();
         let roster = Roster::read(&replica.etcd).await?;
         roster.head.check(&replica.etcd)?;
-        if !self.is_checked {
-            // Before the witness takes it for this chain's store.
+        if !self.is_store_checked {
+            // Check the store before the witness records it as this chain's store.
             replica.check_store(&Store::shared(SharedTables::load(&replica.etcd).await?))?;
-            self.is_checked = true;
+            self.is_store_checked = true;
         }
-        // Before the announcement: the write with which the active replica answers it must come later.
+
+        // Observe the store before announcing this replica: the write with which the active replica
+        // answers the announcement must come after the observation.
         replica.witness.observe(roster.position, asked_ms)?;
-        let own = self.candidacy.as_ref().map(Candidacy::lease);
-        let other = roster.leader.filter(|leader| Some(leader.lease) != own);
-        if other
+
+        let own_lease = self.candidacy.as_ref().map(Candidacy::lease);
+        let other_leader = roster
+            .leader
+            .filter(|leader| Some(leader.lease) != own_lease);
+        let leader_has_own_url = other_leader
             .as_ref()
-            .is_none_or(|leader| leader.announcement.url != replica.own.url)
-        {
-            self.namesake_since = None;
+            .is_some_and(|leader| leader.announcement.url == replica.announcement.url);
+        if !leader_has_own_url {
+            self.duplicate_url_since = None;
         }
-        // Published only after the writes: while etcd refuses those, the replica must not seem to recover at every poll.
+
+        // Publish the leadership only after the writes below. While etcd refuses writes, the
+        // replica would otherwise seem to recover at every poll.
         let mut leadership = Leadership::Vacant;
-        if let Some(leader) = &other {
+        if let Some(leader) = &other_leader {
             leadership = self.follow(leader)?;
             let seen = roster.head.changes;
-            self.changes
+            self.store_change_count
                 .send_if_modified(|known| std::mem::replace(known, seen) != seen);
         }
+
         let candidacy = match &self.candidacy {
             Some(candidacy) if candidacy.renew().await? => candidacy.clone(),
-            _ => Candidacy::announce(&replica.etcd, &replica.own).await?,
+            _ => Candidacy::announce(&replica.etcd, &replica.announcement).await?,
         };
         self.candidacy = Some(candidacy.clone());
-        self.vacant_since = other
+
+        self.vacant_since = other_leader
             .is_none()
             .then(|| self.vacant_since.unwrap_or_else(Instant::now));
-        let delay = self.handicap.max(replica.witness.get().campaign_delay());
-        let mut elected = None;
-        if self
+        let delay = self
+            .min_campaign_delay
+            .max(replica.witness.get().campaign_delay());
+        let may_campaign = self
             .vacant_since
-            .is_some_and(|since| since.elapsed() >= delay)
-        {
+            .is_some_and(|since| since.elapsed() >= delay);
+        let mut elected = None;
+        if may_campaign {
             elected = candidacy.campaign().await?.map(|since| (candidacy, since));
         }
+
         replica.publish(leadership);
+        // A winning candidacy passes to the term. Left here, it would be resigned by `run`.
         self.candidacy.take_if(|_| elected.is_some());
         Ok(elected)
     }
 
-    /// Checks that this replica could take the active one's place. Returns where calls are forwarded.
+    /// Checks that this replica could take the active one's place. Returns the leadership, which
+    /// says where calls are forwarded.
     fn follow(&mut self, leader: &Member) -> anyhow::Result<Leadership> {
-        let (own, other) = (&self.replica.own, &leader.announcement);
-        // A command of the operator; or this replica before a restart or a reboot, until that lease expires.
+        let own = &self.replica.announcement;
+        let other = &leader.announcement;
+
+        // A leader without a URL is an operator's command. A leader with this replica's URL is this
+        // replica before a restart or reboot, until the old lease expires.
         if other.url.is_empty() || other.url == own.url {
-            let since = self.namesake_since.get_or_insert_with(Instant::now);
+            let since = self.duplicate_url_since.get_or_insert_with(Instant::now);
             ensure!(
-                other.url.is_empty() || since.elapsed() < NAMESAKE_TIMEOUT,
+                other.url.is_empty() || since.elapsed() < DUPLICATE_URL_TIMEOUT,
                 "the active replica announces {} too; give each one its own REPLICA_URL",
                 own.url
             );
             return Ok(Leadership::Vacant);
         }
+
         let url = Url::parse(&other.url).context("the REPLICA_URL of the active replica")?;
         let following = Leadership::Other(url.clone(), leader.since);
         if *self.replica.leadership.borrow() == following {
             return Ok(following);
         }
+
+        // The leader has changed, so compare its settings with this replica's.
         ensure!(
             own.runtime == other.runtime,
             "replicas must manage the same nodes, but this one has RUNTIME {} and the active one, {url}, has {}; use none, \
@@ -225,10 +255,12 @@ impl Standby<'_> {
     }
 }
 
-/// Warns if the active replica refuses this one's tokens. Announcements tell only what the files held at each start.
+/// Warns if the active replica refuses this replica's tokens. Different digests prove nothing,
+/// because an announcement reflects only what the token files held when its replica started.
 async fn check_tokens(http: reqwest::Client, active: Url, tokens: AccessTokens) {
     // A replica that was just elected does not listen yet.
     sleep(LEASE_TTL).await;
+
     for (path, file) in [("/tokens", Some(tokens.admin)), ("/status", tokens.read)] {
         let mut url = active.clone();
         url.set_path(path);
@@ -236,11 +268,12 @@ async fn check_tokens(http: reqwest::Client, active: Url, tokens: AccessTokens) 
         if let Some(token) = file.and_then(|file| file.outgoing()) {
             request = request.bearer_auth(token.reveal());
         }
-        if request
+
+        let is_refused = request
             .send()
             .await
-            .is_ok_and(|response| response.status() == reqwest::StatusCode::UNAUTHORIZED)
-        {
+            .is_ok_and(|response| response.status() == reqwest::StatusCode::UNAUTHORIZED);
+        if is_refused {
             tracing::warn!(
                 "the admin or read token differs from that of {active}, so calls will fail after a failover; copy the token files"
             );

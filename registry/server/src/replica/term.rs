@@ -1,4 +1,5 @@
-//! The term of the active replica: one start of the registry, for as long as the replica holds the leader key.
+//! The term of the active replica: one start of the registry, for as long as the replica holds the
+//! leader key in etcd.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,8 +31,9 @@ use tokio_util::sync::CancellationToken;
 use super::Replica;
 use crate::{app::App, process};
 
-/// A replica steps down when it has not renewed its lease for this long. That is more than the lease's time to live, which etcd
-/// extends during its own elections; a replica that was replaced meanwhile cannot write.
+/// A replica steps down when it has not renewed its lease for this long. That is more than the
+/// lease's time to live, which etcd extends during its own elections. Waiting is safe, because a
+/// replica that was replaced meanwhile cannot write.
 const STEP_DOWN_AFTER: Duration = LEASE_TTL.saturating_add(Duration::from_secs(2));
 /// A registry that takes no input for this long is hung, and makes room for a standby.
 const HUNG_AFTER: Duration = Duration::from_secs(60);
@@ -55,19 +57,20 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let ended = CancellationToken::new();
     let members = watch::Sender::new(Vec::new());
-    let responsive = watch::Sender::new(Instant::now());
-    let store_members = watch::Sender::new((Instant::now(), Vec::new()));
+    let last_input_at = watch::Sender::new(Instant::now());
+    let etcd_probe = watch::Sender::new((Instant::now(), Vec::new()));
     let term = Term {
-        store_members: store_members.subscribe(),
+        etcd_probe: etcd_probe.subscribe(),
         replica: Arc::clone(replica),
         lease: candidacy.lease(),
         ended: ended.clone(),
         stop: stop.clone(),
-        members: members.subscribe(),
-        responsive: responsive.clone(),
+        replicas: members.subscribe(),
+        last_input_at: last_input_at.clone(),
     };
+
     let holding = async {
-        let held = hold(replica, candidacy, since, &members, &responsive);
+        let held = hold_lease(replica, candidacy, since, &members, &last_input_at);
         if let Some(why) = ended.run_until_cancelled(held).await {
             tracing::warn!("this replica is no longer the active registry: {why}");
             ended.cancel();
@@ -77,8 +80,10 @@ pub(super) async fn run(
     let outcome = tokio::select! {
         outcome = term.serve(since) => outcome,
         never = holding => never,
-        never = probe_store(replica, &store_members) => never,
+        never = probe_store(replica, &etcd_probe) => never,
     };
+
+    // If the term was lost, the error is not fatal: the replica becomes a standby again.
     match outcome {
         Err(error) if ended.is_cancelled() => {
             tracing::warn!("this replica is no longer the active registry: {error:#}");
@@ -89,17 +94,18 @@ pub(super) async fn run(
 }
 
 /// Renews the lease and publishes the replicas. Returns why the term is over.
-async fn hold(
+async fn hold_lease(
     replica: &Replica,
     candidacy: &Candidacy,
     since: Revision,
     members: &watch::Sender<Vec<Member>>,
-    responsive: &watch::Sender<Instant>,
+    last_input_at: &watch::Sender<Instant>,
 ) -> &'static str {
     let is_own = |leader: &Member| (leader.since, leader.lease) == (since, candidacy.lease());
     let mut deadline = Instant::now() + STEP_DOWN_AFTER;
+
     loop {
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let renewal = async {
             let is_renewed = candidacy.renew().await?;
             Ok::<_, StoreError>((is_renewed, Roster::read(&replica.etcd).await?))
@@ -108,12 +114,13 @@ async fn hold(
             Err(_) => return "its lease was not renewed in time",
             Ok(Err(error)) => tracing::debug!(%error, "the lease was not renewed; retrying"),
             Ok(Ok((true, roster))) if roster.leader.as_ref().is_some_and(is_own) => {
-                deadline = sent + STEP_DOWN_AFTER;
+                deadline = sent_at + STEP_DOWN_AFTER;
                 members.send_replace(roster.replicas);
             }
             Ok(Ok(_)) => return "its lease expired",
         }
-        if responsive.borrow().elapsed() > HUNG_AFTER {
+
+        if last_input_at.borrow().elapsed() > HUNG_AFTER {
             return "the registry hangs";
         }
         sleep(POLL_INTERVAL).await;
@@ -124,7 +131,7 @@ async fn hold(
 async fn probe_store(replica: &Replica, members: &watch::Sender<StoreProbe>) -> ! {
     loop {
         let started = Instant::now();
-        // If no member responds, the term ends for that reason.
+        // A failed probe needs no report: if no member responds, the term ends anyway.
         if let Ok(found) = etcd::members::probe(&replica.etcd).await {
             let (_, before) = members.send_replace((started, found.clone()));
             for EtcdMember { name, health, .. } in found {
@@ -149,14 +156,14 @@ struct Term {
     lease: LeaseId,
     ended: CancellationToken,
     stop: CancellationToken,
-    members: watch::Receiver<Vec<Member>>,
-    store_members: watch::Receiver<StoreProbe>,
+    replicas: watch::Receiver<Vec<Member>>,
+    etcd_probe: watch::Receiver<StoreProbe>,
     /// When the registry last took an input.
-    responsive: watch::Sender<Instant>,
+    last_input_at: watch::Sender<Instant>,
 }
 
 impl Term {
-    /// Runs the registry on a runtime of its own, so that none of its tasks outlives the term.
+    /// Runs the registry on a separate Tokio runtime, so that none of its tasks outlives the term.
     async fn serve(self, since: Revision) -> anyhow::Result<()> {
         let replica = &self.replica;
         let asked_ms = wall_ms();
@@ -166,12 +173,14 @@ impl Term {
         let Some(tables) = loading.await else {
             return Ok(());
         };
+        // A failure of etcd ends only the term, not the replica.
         let tables = tables.inspect_err(|error| {
             if matches!(error, StoreError::Etcd(_)) {
                 self.ended.cancel();
             }
         })?;
         replica.witness.observe(tables.position(), asked_ms)?;
+
         let store = Store::shared(tables.written_by(Writer {
             since,
             lease: self.lease,
@@ -181,6 +190,7 @@ impl Term {
         }));
         replica.check_store(&store)?;
         replica.publish(Leadership::Own);
+
         spawn_blocking(move || {
             let runtime = process::runtime()?;
             let outcome = runtime.block_on(self.ended.run_until_cancelled(self.run_on(store)));
@@ -200,8 +210,9 @@ impl Term {
         .await?;
         let registry = app.registry().clone();
         registry.metrics().add_replica(&self.replica.metrics);
+
         let reporting = async {
-            // It fails only when the registry is ending, which reports the cause.
+            // Reporting fails only when the registry is ending, which reports the cause.
             let _ = self.report_replicas(&registry).await;
             std::future::pending().await
         };
@@ -211,31 +222,36 @@ impl Term {
         }
     }
 
-    /// Shows the replicas in the status, and writes regularly and for each new one: witnesses trust a store that they see written.
+    /// Shows the replicas in the status. Also writes to the store at intervals and whenever a
+    /// replica joins, because a standby's witness trusts only a store that it sees being written.
     async fn report_replicas(&self, registry: &Registry) -> Result<(), ServiceError> {
-        let (mut known, mut due) = (Vec::new(), Instant::now());
-        let mut members = self.members.clone();
+        let mut known_members = Vec::new();
+        let mut next_write_at = Instant::now();
+        let mut members = self.replicas.clone();
         while members.changed().await.is_ok() {
             let members = members.borrow_and_update().clone();
-            if Instant::now() >= due || members.iter().any(|member| !known.contains(member)) {
-                due = Instant::now() + WRITE_INTERVAL - 2 * POLL_INTERVAL;
+            let has_new_member = members.iter().any(|member| !known_members.contains(member));
+            if Instant::now() >= next_write_at || has_new_member {
+                next_write_at = Instant::now() + WRITE_INTERVAL - 2 * POLL_INTERVAL;
                 registry.touch_store().await?;
             }
-            let shown = members.iter().map(|member| ReplicaStatus {
+
+            let statuses = members.iter().map(|member| ReplicaStatus {
                 url: member.announcement.url.clone(),
                 active: member.lease == self.lease,
             });
-            let (probed, store) = self.store_members.borrow().clone();
+            let (probed, etcd_members) = self.etcd_probe.borrow().clone();
             let control = ControlPlane {
-                replicas: shown.collect(),
-                etcd_members: store,
+                replicas: statuses.collect(),
+                etcd_members,
                 probed_at: registry.now().saturating_sub(probed.elapsed()),
             };
             registry
                 .note(move |core| core.monitoring().set_control_plane(control))
                 .await;
-            self.responsive.send_replace(Instant::now());
-            known = members;
+
+            self.last_input_at.send_replace(Instant::now());
+            known_members = members;
         }
         Ok(())
     }

@@ -171,7 +171,7 @@ fn an_alert_of_an_earlier_process_is_not_repeated_and_is_resolved() {
 }
 
 #[test]
-fn a_routine_replacement_wakes_nobody() {
+fn a_routine_replacement_pages_nobody() {
     let mut book = AlertBook::new(Severity::Warning);
     assert_eq!(watch(&mut book, 0..45, 1), []);
     assert_eq!(watch(&mut book, 45..1_000, 0), []);
@@ -185,7 +185,7 @@ fn a_start_is_no_alert() {
 }
 
 #[test]
-fn what_is_below_the_severity_is_not_sent() {
+fn alerts_below_the_minimum_severity_are_not_sent() {
     let mut book = AlertBook::new(Severity::Critical);
     assert_eq!(watch(&mut book, 0..60, 1), []);
     let lost = watch(&mut book, 60..90, 2);
@@ -271,7 +271,7 @@ fn an_event_is_not_repeated_at_once() {
 }
 
 #[test]
-fn a_maintenance_excuses_its_own_nodes_only() {
+fn maintenance_suppresses_alerts_only_for_its_own_nodes() {
     let table: [(u64, u64, &[&str]); 3] = [
         (1, 4, &[]),
         (1, 1, &["margin_used_up", "node_failed"]),

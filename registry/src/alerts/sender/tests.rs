@@ -92,7 +92,7 @@ fn codes(bodies: &[Value]) -> Vec<&Value> {
 }
 
 #[tokio::test]
-async fn an_alert_is_repeated_until_it_is_taken_and_holds_up_no_other() {
+async fn an_alert_is_retried_until_accepted_without_delaying_others() {
     let answers = [
         StatusCode::SERVICE_UNAVAILABLE,
         StatusCode::OK,

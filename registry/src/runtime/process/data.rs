@@ -1,4 +1,4 @@
-//! What the runtime reads in a node's data directory, without opening it.
+//! Inspects a node's data directory without opening its stores.
 
 use std::{fs, io, path::Path};
 
@@ -8,7 +8,8 @@ use procfs::process::{FDTarget, Process};
 /// Any of these ties a directory to a chain.
 const GENESIS_FILES: [&str; 3] = ["genesis.hash", "genesis.json", "genesis.summary.json"];
 
-/// Whether a directory belongs to a chain, unlike that of a node that still waits for a genesis.
+/// Returns whether a data directory belongs to a chain. The directory of a node that still waits
+/// for a genesis does not.
 pub(super) fn has_chain(data: &Path) -> io::Result<bool> {
     for name in GENESIS_FILES {
         if data.join(name).try_exists()? {
@@ -18,15 +19,21 @@ pub(super) fn has_chain(data: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Returns pid and start time of the node that runs on a directory, no matter who started it.
+/// Returns the pid and start time of the node that runs on a data directory, no matter who started
+/// that node.
 pub(super) fn holder(data: &Path) -> Option<(u32, u64)> {
     let lock = data.join("lock").canonicalize().ok()?;
     let pid: u32 = fs::read_to_string(&lock).ok()?.trim().parse().ok()?;
     let start_time = proc_fs::running(pid)?.starttime;
     let process = Process::new(pid.try_into().ok()?).ok()?;
-    // The pid stays in the file after an exit, and tools such as `snapshot export` take the lock too.
+
+    // The lock file alone proves nothing: the pid stays in it after an exit, and tools such as
+    // `snapshot export` take the lock too.
     let is_node = process.cmdline().ok()?.get(1)? == "node";
-    let mut files = process.fd().ok()?.flatten();
-    let has_lock = files.any(|file| matches!(file.target, FDTarget::Path(path) if path == lock));
+    let has_lock = process
+        .fd()
+        .ok()?
+        .flatten()
+        .any(|file| matches!(file.target, FDTarget::Path(path) if path == lock));
     (is_node && has_lock).then_some((pid, start_time))
 }

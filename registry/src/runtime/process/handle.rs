@@ -1,7 +1,8 @@
 //! Signals and awaits a process that need not be a child of this one.
 //!
-//! A pidfd rules out signalling a reused pid. Where there is none (Linux before 5.3, a seccomp filter), the start time
-//! is compared right before each signal, and the exit is polled for.
+//! A pidfd rules out signalling a reused pid. Where pidfds are unavailable (Linux before 5.3, or a
+//! seccomp filter), the handle compares the start time right before each signal, and polls for the
+//! exit.
 
 use std::{io, time::Duration};
 
@@ -37,7 +38,9 @@ impl ProcessHandle {
             start_time,
             pidfd: open_pidfd(pid).ok(),
         };
-        // After opening: the pid may have been reused before.
+
+        // Check the start time only after opening the pidfd, because the pid may have been reused
+        // up to that moment.
         Ok(handle.is_alive()?.then_some(handle))
     }
 
@@ -61,7 +64,8 @@ impl ProcessHandle {
         {
             return;
         }
-        // An error, such as too many open files, proves no exit.
+
+        // An error, such as too many open files, does not prove that the process has exited.
         while self.is_alive().unwrap_or(true) {
             sleep(POLL_INTERVAL).await;
         }
@@ -71,7 +75,8 @@ impl ProcessHandle {
         let process = Process::new(self.pid.as_raw_nonzero().get());
         match process.and_then(|process| process.stat()) {
             Ok(stat) => {
-                // The other threads of a zombie still hold the lock on its data directory.
+                // A zombie counts as alive while it has other threads, because they still hold the
+                // lock on the data directory.
                 let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
                 Ok(stat.starttime == self.start_time && !is_dead)
             }
@@ -90,6 +95,6 @@ impl ProcessHandle {
               the successor is an unsafe function"
 )]
 fn open_pidfd(pid: Pid) -> io::Result<AsyncFd<OwnedFd>> {
-    // It is only polled, so it does without PIDFD_NONBLOCK, which needs Linux 5.10.
+    // The descriptor is only polled, so it can do without PIDFD_NONBLOCK, which needs Linux 5.10.
     AsyncFd::new(pidfd_open(pid, PidfdFlags::empty())?)
 }

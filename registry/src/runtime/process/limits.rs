@@ -1,8 +1,9 @@
-//! Limits of children that need no rights on the machine: whole processors, and memory by looking.
+//! CPU and memory limits for child processes that need no privileges on the machine.
 //!
-//! A process has the processors of the thread that starts it, so that thread gives up the others for a moment. Memory is looked
-//! at every second: what uses more than it may is ended, and started again like any node that crashed. A child can exceed its
-//! limit for that second; containers and pods cannot.
+//! A process inherits the CPU affinity of the thread that spawns it, so that thread narrows its own
+//! affinity for a moment. Memory is polled every second: a child above its limit is killed, and
+//! restarted like any node that crashed. Unlike a container or pod, a child can exceed its limit
+//! for up to that second.
 
 use std::{io, sync::Weak, time::Duration};
 
@@ -13,49 +14,58 @@ use tokio::process::{Child, Command};
 
 use super::{Inner, ProcessRuntime, Watched};
 
-/// Interval at which the memory of children is looked at.
+/// The interval at which the memory use of children is polled.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Limits of each child; `None`: there is no limit.
+/// The resource limits of each child process. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessLimits {
-    /// Processors.
+    /// The number of CPU cores.
     pub cores: Option<usize>,
-    /// Resident memory, bytes.
+    /// Resident memory in bytes.
     pub memory: Option<u64>,
 }
 
 impl ProcessLimits {
-    /// Starts a process; nodes with different numbers use different processors where there are enough.
+    /// Spawns a node's process. Nodes with different numbers get different cores, if there are
+    /// enough.
     pub(super) fn spawn(&self, command: &mut Command, number: u64) -> io::Result<Child> {
         let Some(cores) = self.cores else {
             return command.spawn();
         };
-        let all = sched_getaffinity(None)?;
-        sched_setaffinity(None, &part(&all, cores, number))?;
-        let started = command.spawn();
-        if let Err(error) = sched_setaffinity(None, &all) {
+
+        let available_cores = sched_getaffinity(None)?;
+        sched_setaffinity(None, &cores_for_node(&available_cores, cores, number))?;
+        let spawned = command.spawn();
+        if let Err(error) = sched_setaffinity(None, &available_cores) {
             tracing::warn!(%error, "a thread of the registry still has the CPU affinity of a node");
         }
-        started
+        spawned
     }
 }
 
-/// Returns as many of these processors, beginning at another one for each number.
-fn part(all: &CpuSet, cores: usize, number: u64) -> CpuSet {
-    let there: Vec<usize> = (0..CpuSet::MAX_CPU)
-        .filter(|core| all.is_set(*core))
+/// Picks `cores_per_node` consecutive cores of `available`, at an offset that depends on the node.
+fn cores_for_node(available: &CpuSet, cores_per_node: usize, node_number: u64) -> CpuSet {
+    let core_ids: Vec<usize> = (0..CpuSet::MAX_CPU)
+        .filter(|core| available.is_set(*core))
         .collect();
-    let count = there.len().max(1);
-    let first = usize::try_from(number).unwrap_or_default() % count * cores % count;
-    let mut part = CpuSet::new();
-    for core in there.iter().cycle().skip(first).take(cores.min(count)) {
-        part.set(*core);
+    let core_count = core_ids.len().max(1);
+    let offset =
+        usize::try_from(node_number).unwrap_or_default() % core_count * cores_per_node % core_count;
+
+    let mut chosen = CpuSet::new();
+    for core in core_ids
+        .iter()
+        .cycle()
+        .skip(offset)
+        .take(cores_per_node.min(core_count))
+    {
+        chosen.set(*core);
     }
-    part
+    chosen
 }
 
-/// Ends children that use more memory than they may.
+/// Kills children that exceed the memory limit, until the runtime is dropped.
 pub(super) async fn watch_memory(runtime: Weak<Inner>) {
     let mut tick = tokio::time::interval(MEMORY_INTERVAL);
     loop {
@@ -66,6 +76,7 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
         let Some(limit) = inner.options.limits.memory else {
             return;
         };
+
         let children: Vec<Watched> = inner.watched.lock().values().cloned().collect();
         for child in children {
             let RuntimeInfo::Process { pid } = child.instance.runtime_info else {
@@ -75,6 +86,7 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
             let Some(used) = used.filter(|used| *used > limit) else {
                 continue;
             };
+
             let node = &child.instance.node;
             tracing::warn!(%node, used, limit, "{node} uses more memory than PROCESS_NODE_MEMORY allows: killing it");
             child.starved.cancel();

@@ -1,4 +1,4 @@
-//! Readers of the data of stopped nodes, as child processes.
+//! Runs readers as child processes. A reader serves the blocks in a stopped node's data directory.
 
 use std::{collections::BTreeMap, fs, io, path::Path, process::Stdio};
 
@@ -9,12 +9,14 @@ use tokio::process::{Child, Command};
 
 use crate::runtime::{ReaderSpec, RuntimeFault};
 
-/// The readers that this process has started. Those of an earlier one exit, since their token is void.
+/// The readers that this registry process has started. Readers of an earlier process exit by
+/// themselves, because their token is invalid.
 #[derive(Debug, Default)]
 pub(super) struct Readers(Mutex<BTreeMap<NodeId, Child>>);
 
 impl Readers {
-    /// Starts the reader of the data in a node's directory, unless it runs. It writes to the node's log.
+    /// Starts a reader on a node's data, unless one is running. The reader writes to the node's
+    /// log.
     pub(super) fn start(
         &self,
         spec: &ReaderSpec,
@@ -30,7 +32,9 @@ impl Readers {
         if !home.join("data").is_dir() {
             return Err(RuntimeFault::NoData);
         }
-        // A full disk must not keep its blocks from being read.
+
+        // Run without a log if it cannot be opened: a full disk must not keep the node's blocks
+        // from being read.
         let open_log = || -> io::Result<_> {
             fs::create_dir_all(home.join("log"))?;
             log_files::open(&home.join("log").join("node.log"))

@@ -20,7 +20,7 @@ async fn enqueue(call: impl Future) {
 }
 
 #[tokio::test]
-async fn callers_who_leave_or_stall_hold_up_nobody() {
+async fn cancelled_or_stalled_callers_do_not_block_a_lane() {
     let (lanes, done) = (Lanes::new(), Arc::new(AtomicUsize::new(0)));
     let (release, released) = mpsc::sync_channel(1);
     enqueue(&mut lanes.run(Lane::Strangers, move || released.recv()).boxed()).await;

@@ -22,7 +22,7 @@ fn ids(store: &Store, after: u64, limit: usize) -> Vec<u64> {
 }
 
 #[test]
-fn other_events_do_not_displace_them() {
+fn other_events_do_not_displace_audit_entries() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     for id in 1..=MAX_EVENTS as u64 + 10 {

@@ -1,4 +1,5 @@
-//! Maps tables to etcd's keys, within its default limits: 1.5 MiB and 128 operations in a transaction. Pure.
+//! Maps tables to etcd's keys, within its default limits: 1.5 MiB and 128 operations in a
+//! transaction. Pure.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ pub(super) const JOURNAL: &str = "journal/";
 /// Longest chunk of a value. A recovery record or a genesis has several.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Limits of a transaction, with room for the head and the keys.
-const MAX_BYTES: usize = 1 << 20;
-const MAX_OPS: usize = 120;
+const MAX_TRANSACTION_BYTES: usize = 1 << 20;
+const MAX_TRANSACTION_OPS: usize = 120;
 
 /// New chunks by their path, `TABLE/KEY/N`; `None` removes one.
 pub(super) type Changes = BTreeMap<String, Option<Vec<u8>>>;
@@ -24,12 +25,14 @@ pub(super) type Changes = BTreeMap<String, Option<Vec<u8>>>;
 /// Values by table and key.
 pub(super) type Tables = BTreeMap<Table, BTreeMap<Vec<u8>, Vec<u8>>>;
 
-/// Returns the path of a chunk. Labels and names stay readable in `etcdctl`; other keys are hexadecimal after a `#`.
+/// Returns the path of a chunk. Labels and names stay readable in `etcdctl`; other keys are
+/// hexadecimal after a `#`.
 fn path(table: Table, key: &[u8], chunk: usize) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
-    let key = match key.iter().all(is_plain) {
-        true => String::from_utf8_lossy(key).into_owned(),
-        false => format!("#{}", hex::encode(key)),
+    let key = if key.iter().all(is_plain) {
+        String::from_utf8_lossy(key).into_owned()
+    } else {
+        format!("#{}", hex::encode(key))
     };
     format!("{}/{key}/{chunk:04}", table.name())
 }
@@ -44,11 +47,15 @@ fn parse(path: &str) -> Option<(Table, Vec<u8>)> {
     Some((table.parse().ok()?, key))
 }
 
-/// Returns the changes for a batch. `stored` returns the length of a key's present value. Values are JSON, so never empty.
-pub(super) fn changes(batch: &Batch, stored: impl Fn(Table, &[u8]) -> Option<usize>) -> Changes {
+/// Returns the chunk changes for a batch. `stored_len` returns the length of a key's current value.
+/// Values are JSON, so they are never empty.
+pub(super) fn changes(
+    batch: &Batch,
+    stored_len: impl Fn(Table, &[u8]) -> Option<usize>,
+) -> Changes {
     let mut changes = Changes::new();
     for ((table, key), value) in &batch.0 {
-        let old_chunks = stored(*table, key).unwrap_or(0).div_ceil(CHUNK_BYTES);
+        let old_chunks = stored_len(*table, key).unwrap_or(0).div_ceil(CHUNK_BYTES);
         changes.extend((0..old_chunks).map(|index| (path(*table, key, index), None)));
         let chunks = value.as_deref().unwrap_or_default().chunks(CHUNK_BYTES);
         for (index, chunk) in chunks.enumerate() {
@@ -87,26 +94,35 @@ pub(super) fn unstage(journal: Vec<KeyValue>) -> Changes {
 
 /// Splits operations into as few transactions as etcd accepts.
 pub(super) fn transactions(ops: impl Iterator<Item = Op>) -> Vec<Vec<Op>> {
-    let mut all: Vec<Vec<Op>> = Vec::new();
-    let mut bytes = 0;
+    let mut transactions: Vec<Vec<Op>> = Vec::new();
+    let mut last_transaction_bytes = 0;
     for op in ops {
-        bytes += op.value_len();
-        match all.last_mut() {
-            Some(open) if open.len() < MAX_OPS && bytes <= MAX_BYTES => open.push(op),
+        last_transaction_bytes += op.value_len();
+        match transactions.last_mut() {
+            Some(last)
+                if last.len() < MAX_TRANSACTION_OPS
+                    && last_transaction_bytes <= MAX_TRANSACTION_BYTES =>
+            {
+                last.push(op);
+            }
             _ => {
-                bytes = op.value_len();
-                all.push(vec![op]);
+                last_transaction_bytes = op.value_len();
+                transactions.push(vec![op]);
             }
         }
     }
-    all
+    transactions
 }
 
-/// Returns the tables from their chunks, whose keys are paths, after the changes in a committed journal.
+/// Assembles the tables from their chunks, whose keys are paths, with the changes of a committed
+/// journal applied on top.
 pub(super) fn assemble(chunks: Vec<KeyValue>, journal: &Changes) -> Result<Tables, StoreError> {
-    let chunks = chunks.into_iter();
-    let mut chunks: Changes = chunks.map(|kv| (kv.key, Some(kv.value))).collect();
+    let mut chunks: Changes = chunks
+        .into_iter()
+        .map(|kv| (kv.key, Some(kv.value)))
+        .collect();
     chunks.extend(journal.clone());
+
     let mut tables = Tables::new();
     for (path, chunk) in chunks {
         let Some(chunk) = chunk else { continue };

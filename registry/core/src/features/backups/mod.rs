@@ -1,5 +1,7 @@
-//! The outcome of the last backups, as `axolotl backup` reports it. Where an archive ends is the kernel's concern
-//! (`kernel::frontier_sources::archives`).
+//! The outcome of the last backups, as `axolotl backup` reports it.
+//!
+//! The block at which an archive ends is tracked by the kernel instead, in
+//! `kernel::frontier_sources::archives`.
 
 pub(crate) mod lag;
 pub(crate) mod sources;
@@ -34,16 +36,17 @@ use crate::{
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum BackupWarning {
-    /// The newest backup is too old, or there is none. Once there is a full one, only full ones count.
+    /// The newest backup is too old, or there is none. Once a full backup exists, only full backups
+    /// count.
     BackupOverdue {
-        /// When the newest one was started, RFC 3339.
+        /// When the newest backup was started, in RFC 3339 format.
         newest: Option<String>,
-        /// Whether that one leaves out the older blocks.
+        /// Whether the newest backup leaves out the older blocks.
         state_only: bool,
     },
     /// The last attempt of one kind failed.
     BackupFailed {
-        /// Whether it was to leave out the older blocks.
+        /// Whether the attempt was for a backup without the older blocks.
         state_only: bool,
         /// The command's error.
         cause: String,
@@ -65,11 +68,8 @@ pub enum BackupWarning {
     },
 }
 
-const fn kind(state_only: bool) -> &'static str {
-    match state_only {
-        true => "state-only",
-        false => "full",
-    }
+const fn kind_name(state_only: bool) -> &'static str {
+    if state_only { "state-only" } else { "full" }
 }
 
 impl BackupWarning {
@@ -109,7 +109,7 @@ impl fmt::Display for BackupWarning {
             } => write!(
                 f,
                 "the newest {} backup, from {time}, is older than BACKUP_MAX_AGE; run `axolotl backup`, and check its schedule",
-                kind(*state_only)
+                kind_name(*state_only)
             ),
             Self::BackupLagging {
                 height,
@@ -137,18 +137,25 @@ impl fmt::Display for BackupWarning {
                 )
             }
             Self::BackupFailed { state_only, cause } => {
-                write!(f, "the last {} backup failed: {cause}", kind(*state_only))
+                write!(
+                    f,
+                    "the last {} backup failed: {cause}",
+                    kind_name(*state_only)
+                )
             }
         }
     }
 }
 
-/// For each kind the newest backup, which is durable, and the failure since, which is not. A full backup stands in for a
-/// state-only one, but not the reverse: frequent state-only backups must not hide that full ones fail.
+/// The newest backup of each kind, which is stored, and the last failure since, which is kept only
+/// in memory.
+///
+/// A full backup also counts as a state-only backup, but not the reverse: frequent state-only
+/// backups must not hide that full backups fail.
 #[derive(Clone, Debug)]
 pub(crate) struct Backups {
     newest: NewestBackups,
-    /// Causes, by whether the attempt was state-only.
+    /// The cause of the last failure of each kind. The key is whether the attempt was state-only.
     failures: BTreeMap<bool, String>,
 }
 
@@ -160,22 +167,27 @@ impl Backups {
         }
     }
 
-    /// Records a verified backup. Its age counts from its start, since it holds the chain as of then.
+    /// Records a verified backup. Its age counts from its start, because it holds the chain as of
+    /// that time.
     pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut EffectCollector) {
         let summary = report.backup;
-        let slot = if summary.state_only {
+        let newest_of_kind = if summary.state_only {
             self.failures.remove(&true);
             &mut self.newest.state_only
         } else {
             self.failures.clear();
             &mut self.newest.full
         };
+
         let now_ms = out.input_time.wall_ms;
         let started_ms = now_ms.saturating_sub(report.took_ms);
-        // A slow backup may end after a later one. A time in the future comes from a clock that was set back since.
-        let is_newer = |known: &StoredBackup| (started_ms + 1..=now_ms).contains(&known.started_ms);
-        if !slot.as_ref().is_some_and(is_newer) {
-            *slot = Some(StoredBackup {
+
+        // A slow backup may finish after one that started later, and must not replace it. A stored
+        // start time in the future does not count as later: the clock has been set back since.
+        let started_later =
+            |stored: &StoredBackup| (started_ms + 1..=now_ms).contains(&stored.started_ms);
+        if !newest_of_kind.as_ref().is_some_and(started_later) {
+            *newest_of_kind = Some(StoredBackup {
                 started_ms,
                 summary,
             });
@@ -188,19 +200,22 @@ impl Backups {
         &self.newest.archives
     }
 
-    /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
+    /// Records an archive that works. The archive at `BACKUP_URL` replaces the archive that was
+    /// recorded for an earlier value of that setting.
     pub(crate) fn remember(&mut self, archive: BackupArchiveIdentity, out: &mut EffectCollector) {
-        let known = &mut self.newest.archives;
-        if known.contains(&archive) {
+        let archives = &mut self.newest.archives;
+        if archives.contains(&archive) {
             return;
         }
-        known.retain(|other| !(other.is_archiver_supervised && archive.is_archiver_supervised));
-        known.push(archive);
-        known.drain(..known.len().saturating_sub(MAX_ARCHIVES));
+
+        archives.retain(|other| !(other.is_archiver_supervised && archive.is_archiver_supervised));
+        archives.push(archive);
+        archives.drain(..archives.len().saturating_sub(MAX_ARCHIVES));
         out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
-    /// Lets archivers start new archives. Those that work report theirs again within seconds.
+    /// Forgets all archives, so that archivers may start new ones. A working archiver reports its
+    /// archive again within seconds.
     pub(crate) fn forget_archives(&mut self, out: &mut EffectCollector) {
         self.newest.archives.clear();
         out.persist(StoreWrite::Backup(self.newest.clone()));
@@ -228,21 +243,27 @@ impl Backups {
 
     /// Returns the warnings at this wall-clock time.
     pub(crate) fn warnings(&self, rules: BackupRules, now_ms: u64) -> Vec<BackupWarning> {
-        let counted = self
+        // A state-only backup counts only while there is no full backup.
+        let counted_backup = self
             .newest
             .full
             .as_ref()
             .or(self.newest.state_only.as_ref());
-        let is_overdue = counted.map_or(rules.is_required, |backup| {
-            u128::from(now_ms.saturating_sub(backup.started_ms)) > rules.max_age.as_millis()
+        let is_overdue = counted_backup.map_or(rules.is_required, |backup| {
+            let age_ms = now_ms.saturating_sub(backup.started_ms);
+            u128::from(age_ms) > rules.max_age.as_millis()
         });
         let overdue = is_overdue.then(|| BackupWarning::BackupOverdue {
-            newest: counted.map(|backup| rfc3339(backup.started_ms)),
-            state_only: counted.is_some_and(|backup| backup.summary.state_only),
+            newest: counted_backup.map(|backup| rfc3339(backup.started_ms)),
+            state_only: counted_backup.is_some_and(|backup| backup.summary.state_only),
         });
-        let failures = self.failures.clone().into_iter();
-        let failed =
-            failures.map(|(state_only, cause)| BackupWarning::BackupFailed { state_only, cause });
+
+        let failed = self
+            .failures
+            .clone()
+            .into_iter()
+            .map(|(state_only, cause)| BackupWarning::BackupFailed { state_only, cause });
+
         overdue.into_iter().chain(failed).collect()
     }
 }
@@ -255,45 +276,48 @@ pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatu
     })
 }
 
-/// Handles a report of an archiver: where its archive ends, which the kernel takes as evidence, or what it has added.
+/// Handles an archiver's report. A report says either where the archive ends, which the kernel
+/// takes as evidence of how far the chain has come, or what the archiver has added.
 pub(crate) fn note_progress(
     cluster: &mut Cluster,
     progress: ArchiverReport,
     out: &mut EffectCollector,
 ) {
-    match (
-        cluster.kernel.membership.chain(),
-        progress.archive_end.clone(),
-    ) {
-        (Some(chain), Some(end)) => {
+    let Some(chain) = cluster.kernel.membership.chain() else {
+        return;
+    };
+
+    if let Some(end) = progress.archive_end.clone() {
+        cluster
+            .kernel
+            .epoch_certificates
+            .raise_highest(chain, end.certificate.clone(), out);
+
+        let location_hash = progress
+            .archive_identity
+            .map(|archive| archive.location_hash);
+        cluster
+            .kernel
+            .backup_archive_reports
+            .report(location_hash, end);
+
+        if let Some(timeline) = progress.timeline_too_active_to_disown {
             cluster
                 .kernel
-                .epoch_certificates
-                .raise_highest(chain, end.certificate.clone(), out);
-            cluster.kernel.backup_archive_reports.report(
-                progress
-                    .archive_identity
-                    .map(|archive| archive.location_hash),
-                end,
-            );
-            if let Some(timeline) = progress.timeline_too_active_to_disown {
-                cluster
-                    .kernel
-                    .backup_archive_reports
-                    .refuse_disown(timeline);
-            }
+                .backup_archive_reports
+                .refuse_disown(timeline);
         }
-        (Some(_), None) => {
-            if let Some(archive) = progress
-                .newest_restorable_block
-                .and(progress.archive_identity)
-            {
-                cluster.backups.remember(archive, out);
-            }
-            let head = cluster.kernel.head(out.input_time.now);
-            cluster.archive_lag.report(out.input_time, head, progress);
+    } else {
+        // An archive counts as working once it holds a restorable block.
+        let working_archive = progress
+            .newest_restorable_block
+            .and(progress.archive_identity);
+        if let Some(archive) = working_archive {
+            cluster.backups.remember(archive, out);
         }
-        (None, _) => {}
+
+        let head = cluster.kernel.head(out.input_time.now);
+        cluster.archive_lag.report(out.input_time, head, progress);
     }
 }
 

@@ -108,7 +108,7 @@ fn state_only_backups_do_not_hide_a_full_one_that_fails_or_is_overdue() {
 }
 
 #[test]
-fn state_only_backups_count_until_a_full_one_stands_in_for_them() {
+fn state_only_backups_count_only_until_a_full_backup_exists() {
     let (mut backups, rules) = (Backups::restored(None), BackupRules::DEFAULT);
     succeed_as(&mut backups, true, 7, 1, 0);
     assert_eq!(codes(&backups, rules, 37), [""; 0]);

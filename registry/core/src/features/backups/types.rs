@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The newest verified backup of each kind, and the archives in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewestBackups {
-    /// With the older blocks.
+    /// The newest backup that includes the older blocks.
     pub full: Option<StoredBackup>,
-    /// Without them.
+    /// The newest backup that leaves out the older blocks.
     pub state_only: Option<StoredBackup>,
     /// The archives that have worked, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -20,27 +20,27 @@ pub struct NewestBackups {
 /// A verified backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredBackup {
-    /// When it was started, by the registry's wall clock, milliseconds since 1970.
+    /// When the backup was started, by the registry's wall clock, in milliseconds since 1970.
     pub started_ms: u64,
-    /// What it holds.
+    /// What the backup holds.
     pub summary: BackupSummary,
 }
 
 /// When a backup is overdue or lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRules {
-    /// Age above which the newest one is too old.
+    /// The age above which the newest backup is overdue.
     pub max_age: Duration,
-    /// Whether a chain without any is overdue, too.
+    /// Whether a backup is also overdue if the chain has none at all.
     pub is_required: bool,
     /// Whether the registry runs an archiver, so that lag counts even without a report.
     pub is_continuous: bool,
-    /// Time for which a continuous backup may be behind, or fail.
+    /// How long a continuous backup may be behind, or keep failing, without a warning.
     pub max_lag: Duration,
 }
 
 impl BackupRules {
-    /// Suits daily backups, and leaves a chain alone that nobody backs up.
+    /// Suits daily backups, and raises no warning for a chain that is never backed up.
     pub const DEFAULT: Self = Self {
         max_age: Duration::from_secs(36 * 3_600),
         is_required: false,

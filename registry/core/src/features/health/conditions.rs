@@ -1,7 +1,8 @@
-//! The catalogue of conditions, and which of them hold (decision 72).
+//! The catalogue of health conditions, and which of them hold (decision 72).
 //!
-//! `axolotl status --check`, the dashboard, the webhook and the metric all read the result of [`evaluate`]. It depends on the status
-//! alone, so a command can also judge a registry of an earlier release.
+//! `axolotl status --check`, the dashboard, the webhook and the metric all read the result of
+//! [`evaluate`]. That result depends only on the status, so a command can also evaluate a registry
+//! of an earlier release.
 
 mod faults;
 mod margin;
@@ -31,7 +32,8 @@ pub use self::{
     margin::{QuorumMargin, has_target_nodes, planned_absences},
 };
 
-/// The policy for errors of runtimes and of `AUTHORITY_COMMAND`, whose codes the core does not know.
+/// The policy for errors of runtimes and of `AUTHORITY_COMMAND`, whose codes this crate does not
+/// know.
 pub const UNDECLARED: AlertPolicy =
     AlertPolicy::critical("AxolotlRuntimeUnreachable").with_delay_s(60);
 
@@ -50,21 +52,22 @@ pub fn catalogue(platform: Platform) -> Vec<HealthConditionDeclaration> {
     .concat()
 }
 
-/// Returns what follows from a code, if it is declared.
+/// Returns the alert policy of a condition's code, if the catalogue declares that code.
 pub fn policy(code: &str) -> Option<AlertPolicy> {
     static POLICIES: LazyLock<BTreeMap<String, AlertPolicy>> = LazyLock::new(|| {
-        let all = catalogue(Platform::default()).into_iter();
-        all.map(|one| (one.example_notice.code, one.policy))
+        catalogue(Platform::default())
+            .into_iter()
+            .map(|declaration| (declaration.example_notice.code, declaration.policy))
             .collect()
     });
     POLICIES.get(code).copied()
 }
 
-/// Returns what follows from an event, which has no duration.
+/// Returns the alert policy of an event. Unlike a condition, an event has no duration.
 pub fn event_policy(code: &str) -> AlertPolicy {
     match code {
         "exited" => AlertPolicy::warning("AxolotlCrashLoop"),
-        // The halt has its own alert, so only the result of a recovery is news.
+        // The halt has its own alert, so only the result of a recovery needs another.
         "record_signed" => AlertPolicy::warning("AxolotlQuorumLost"),
         _ => AlertPolicy::INFO,
     }
@@ -76,7 +79,8 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
     policy(&notice.code).unwrap_or(UNDECLARED).raise(notice)
 }
 
-/// Returns the conditions that a registry reports, or would report if it were of this release.
+/// Returns the conditions that a registry reports. A registry of an earlier release may not report
+/// them, in which case they are evaluated from its status.
 pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
     status
         .health_conditions
@@ -86,29 +90,37 @@ pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
 
 /// Returns the conditions that hold, those of the whole chain first.
 pub fn evaluate(status: &StatusResponse) -> Vec<HealthCondition> {
-    let mut found = faults::of_chain(status);
-    found.extend(status.warnings.iter().filter_map(of_warning));
+    let mut conditions = faults::of_chain(status);
+    conditions.extend(status.warnings.iter().filter_map(condition_for_warning));
+
+    // One cause raises one alert, so blocked healing is quiet if its cause is already reported.
     for why in &status.healing_readiness.healing_blocked_by {
-        let has_alert = found
+        let has_own_alert = conditions
             .iter()
-            .any(|one| one.code == why.code && one.severity > Severity::Info);
+            .any(|condition| condition.code == why.code && condition.severity > Severity::Info);
         let blocked = raise(&ChainFault::HealingBlocked { why: why.clone() });
-        // These causes have their own alert under the code of their error.
-        let is_fault = why
-            .field("fault")
-            .is_some_and(|fault| found.iter().any(|one| fault["code"] == one.code));
-        found.push(blocked.quiet_if(has_alert || is_fault));
+
+        // A cause that wraps an error is reported under the code of that error.
+        let is_reported_as_fault = why.field("fault").is_some_and(|fault| {
+            conditions
+                .iter()
+                .any(|condition| fault["code"] == condition.code)
+        });
+        conditions.push(blocked.quiet_if(has_own_alert || is_reported_as_fault));
     }
-    found.extend(faults::of_nodes(status));
-    found
+
+    conditions.extend(faults::of_nodes(status));
+    conditions
 }
 
-fn of_warning(warning: &Notice) -> Option<HealthCondition> {
+/// Returns a warning as a condition, or `None` if the warning does not count as one.
+fn condition_for_warning(warning: &Notice) -> Option<HealthCondition> {
     let mut condition = raise(warning.clone());
     match warning.code.as_str() {
-        // Three zones cannot avoid a full one.
+        // With three zones, one always holds too many validators for the quorum to survive its
+        // loss. That is a condition only if the chain would then need an operator.
         "full_zone" if warning.field("loss").is_none_or(|loss| loss != "stop") => return None,
-        // Each seat waits for another owner.
+        // Each seat waits for a different owner, so the condition names its node.
         "seat_waits" => {
             condition.node = warning
                 .field("node")

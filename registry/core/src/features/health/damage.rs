@@ -11,8 +11,9 @@ use crate::{
     types::{effect::ClockReadings, text::rfc3339},
 };
 
-/// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
-const MAX_AHEAD_S: u64 = 20;
+/// How far the last block's timestamp may be ahead of the registry's clock without a warning.
+/// Validators allow each other 15 s.
+const MAX_HEAD_AHEAD_OF_CLOCK_S: u64 = 20;
 
 /// Returns the warnings that hold now.
 pub(crate) fn warnings(
@@ -20,72 +21,91 @@ pub(crate) fn warnings(
     recovery: &Recovery,
     at: ClockReadings,
 ) -> Vec<Warning> {
-    // Others need only the join token, and must not be able to page anybody.
-    let nodes = state
+    // An untrusted node needs only the join token to register, and must not be able to page anyone.
+    let trusted_nodes = state
         .nodes
         .all()
         .values()
         .filter(|node| state.is_trusted(&node.record));
-    let is_recent = |node: &&Node| {
+    let unhealthy_after = state.rules.timings.unhealthy_after;
+
+    let was_seen_recently = |node: &&Node| {
         node.volatile
             .last_seen_at
-            .is_some_and(|heard| at.now < heard + state.rules.timings.unhealthy_after)
+            .is_some_and(|seen_at| at.now < seen_at + unhealthy_after)
     };
-    let forked = nodes.clone().filter(is_recent).filter(|node| {
+    let is_forked = |node: &&Node| {
         state
             .epoch_certificates
             .contradiction(&node.record.public_key)
             == Some(HeadContradiction::Fork)
-    });
-    let forked: Vec<NodeId> = forked.map(|node| node.record.label.clone()).collect();
-    let beats = nodes.filter_map(|node| node.volatile.last_heartbeat.as_ref());
-    let beats: Vec<&Heartbeat> = beats
-        .filter(|(heard, _)| at.now < *heard + state.rules.timings.unhealthy_after)
-        .map(|(_, beat)| beat)
-        .collect();
-    let with_damage = |is_repaired: bool| -> Vec<NodeId> {
-        let found = beats.iter().filter(|beat| {
-            beat.block_damage
-                .is_some_and(|damage| damage.lowest_unrepaired_block.is_none() == is_repaired)
-        });
-        found.map(|beat| beat.node_id.clone()).collect()
     };
-    let lowest = beats
+    let forked: Vec<NodeId> = trusted_nodes
+        .clone()
+        .filter(was_seen_recently)
+        .filter(is_forked)
+        .map(|node| node.record.label.clone())
+        .collect();
+
+    let recent_heartbeats: Vec<&Heartbeat> = trusted_nodes
+        .filter_map(|node| node.volatile.last_heartbeat.as_ref())
+        .filter(|(received_at, _)| at.now < *received_at + unhealthy_after)
+        .map(|(_, heartbeat)| heartbeat)
+        .collect();
+
+    let nodes_with_damage = |is_repaired: bool| -> Vec<NodeId> {
+        recent_heartbeats
+            .iter()
+            .filter(|heartbeat| {
+                heartbeat
+                    .block_damage
+                    .is_some_and(|damage| damage.lowest_unrepaired_block.is_none() == is_repaired)
+            })
+            .map(|heartbeat| heartbeat.node_id.clone())
+            .collect()
+    };
+    let lowest_unrepaired_block = recent_heartbeats
         .iter()
-        .filter_map(|beat| beat.block_damage?.lowest_unrepaired_block)
+        .filter_map(|heartbeat| heartbeat.block_damage?.lowest_unrepaired_block)
         .min();
-    let repaired = with_damage(true);
-    let timestamp = beats
+    let repaired = nodes_with_damage(true);
+
+    let head_timestamp = recent_heartbeats
         .iter()
-        .filter_map(|beat| beat.head_timestamp)
+        .filter_map(|heartbeat| heartbeat.head_timestamp)
         .max()
         .unwrap_or(0);
-    let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
-    let expiring = beats
+    let seconds_ahead = head_timestamp.saturating_sub(at.wall_ms / 1_000);
+
+    let expiring_certificates = recent_heartbeats
         .iter()
-        .filter_map(|beat| Some((beat.tls_expires_unix_s?, &beat.node_id)));
-    let returned = state.refused_validators.running_former_validators(at.now);
-    let ledger = &recovery.durable().ballot_state;
+        .filter_map(|heartbeat| Some((heartbeat.tls_expires_unix_s?, &heartbeat.node_id)));
+    let first_expiry = expiring_certificates.clone().min();
+
+    let former_validators = state.refused_validators.running_former_validators(at.now);
+    let has_store_lost_writes = recovery.durable().ballot_state.store_rollback_detected;
+
     let warnings = [
         (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
-        (!returned.is_empty()).then_some(Warning::FormerValidatorBack { nodes: returned }),
-        lowest.map(|block| Warning::BlocksDamaged {
-            nodes: with_damage(false),
+        (!former_validators.is_empty()).then_some(Warning::FormerValidatorBack {
+            nodes: former_validators,
+        }),
+        lowest_unrepaired_block.map(|block| Warning::BlocksDamaged {
+            nodes: nodes_with_damage(false),
             platform: state.rules.platform,
             block,
         }),
         (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),
-        (seconds > MAX_AHEAD_S).then_some(Warning::HeadInFuture { seconds }),
-        expiring
-            .clone()
-            .min()
-            .map(|(end, _)| Warning::CertificateExpiring {
-                nodes: expiring.map(|(_, node)| node.clone()).collect(),
-                time: rfc3339(end.saturating_mul(1_000)),
-            }),
-        ledger
-            .store_rollback_detected
-            .then_some(Warning::StoreLostWrites),
+        (seconds_ahead > MAX_HEAD_AHEAD_OF_CLOCK_S).then_some(Warning::HeadInFuture {
+            seconds: seconds_ahead,
+        }),
+        first_expiry.map(|(expires_unix_s, _)| Warning::CertificateExpiring {
+            nodes: expiring_certificates
+                .map(|(_, node)| node.clone())
+                .collect(),
+            time: rfc3339(expires_unix_s.saturating_mul(1_000)),
+        }),
+        has_store_lost_writes.then_some(Warning::StoreLostWrites),
     ];
     warnings.into_iter().flatten().collect()
 }

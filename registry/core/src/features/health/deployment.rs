@@ -1,10 +1,10 @@
-//! The input of [`crate::features::health::readiness`].
+//! Assembles the input of [`crate::features::health::readiness`].
 
 use std::collections::BTreeSet;
 
 use axolotl_common::Zone;
 
-use super::readiness::{Deployment, Replicated};
+use super::readiness::{Deployment, ServicePlacement};
 use crate::{
     Now,
     features::history::full_copies,
@@ -17,7 +17,8 @@ use crate::{
     types::replicas::{ControlPlane, EtcdMemberHealth},
 };
 
-/// Returns the deployment; `None` before the genesis. `faults` are the inhibitors that the shell applies by itself.
+/// Returns the deployment, or `None` before the genesis. `faults` are the inhibitors (conditions
+/// that forbid operations) which the registry's I/O shell applies by itself.
 pub(crate) fn deployment<'a>(
     state: &'a KernelState,
     recovery: &'a Recovery,
@@ -27,25 +28,29 @@ pub(crate) fn deployment<'a>(
 ) -> Option<Deployment<'a>> {
     let mut observed = snapshot::observe(state, now, fences::fence(state, recovery, now));
     observed.inhibitors.splice(..0, faults);
-    let copies = full_copies::complete(state, &state.liveness_verdicts(now));
-    let copies = copies.iter().map(|(node, _)| {
+
+    let complete_copies = full_copies::complete(state, &state.liveness_verdicts(now));
+    let copies_with_zones = complete_copies.iter().map(|(node, _)| {
         (
             node.record.label.clone(),
             state.failure_domain(&node.record),
         )
     });
+
     Some(Deployment {
-        seen: snapshot::recovery_view_from(state, &observed, now, None)?,
+        recovery_view: snapshot::recovery_view_from(state, &observed, now, None)?,
         permits: OperationPermits::of(&snapshot::desired(state), &observed, now),
         observed,
         recovery,
-        registry: registry(state, control),
-        store: store(state, control),
-        full_copies: copies.collect(),
+        registry: registry_placement(state, control),
+        store: store_placement(state, control),
+        full_copies: copies_with_zones.collect(),
     })
 }
 
-fn registry(state: &KernelState, control: &ControlPlane) -> Replicated {
+/// Returns where the registry's replicas run. Without replicas, the only registry runs in an
+/// unknown zone.
+fn registry_placement(state: &KernelState, control: &ControlPlane) -> ServicePlacement {
     let mut zones: Vec<_> = control
         .replicas
         .iter()
@@ -54,24 +59,26 @@ fn registry(state: &KernelState, control: &ControlPlane) -> Replicated {
     if zones.is_empty() {
         zones.push(None);
     }
-    Replicated { zones, needed: 1 }
+    ServicePlacement { zones, needed: 1 }
 }
 
-fn store(state: &KernelState, control: &ControlPlane) -> Replicated {
+/// Returns where the voting members of etcd run, and how many of them make a quorum.
+fn store_placement(state: &KernelState, control: &ControlPlane) -> ServicePlacement {
     if control.etcd_members.is_empty() {
         let needed = usize::from(!control.replicas.is_empty());
-        return Replicated {
+        return ServicePlacement {
             zones: vec![None],
             needed,
         };
     }
+
     let voters = control.etcd_members.iter().filter(|member| member.is_voter);
     let zones = voters.clone().filter_map(|member| match member.health {
         EtcdMemberHealth::Up => Some(zone_at(state, &member.peer_url)),
         EtcdMemberHealth::Unknown => Some(None),
         EtcdMemberHealth::Down { .. } => None,
     });
-    Replicated {
+    ServicePlacement {
         zones: zones.collect(),
         needed: voters.count() / 2 + 1,
     }
@@ -84,14 +91,23 @@ pub(crate) fn zone_at(state: &KernelState, url: &str) -> Option<Zone> {
         Some(literal) => literal.split(']').next()?,
         None => authority.split(':').next()?,
     };
-    let records = state.nodes.all().values().map(|node| &node.record);
-    let there = records.filter(|record| {
-        record.requested_departure.is_none()
-            && state.is_trusted(record)
-            && record.hosts().any(|own| own.eq_ignore_ascii_case(host))
-    });
-    let mut zones: BTreeSet<Zone> = there
+
+    let records_on_host = state
+        .nodes
+        .all()
+        .values()
+        .map(|node| &node.record)
+        .filter(|record| {
+            record.requested_departure.is_none()
+                && state.is_trusted(record)
+                && record
+                    .hosts()
+                    .any(|node_host| node_host.eq_ignore_ascii_case(host))
+        });
+    let mut zones: BTreeSet<Zone> = records_on_host
         .filter_map(|record| state.failure_domain(record))
         .collect();
+
+    // The nodes agree if no other zone remains once the first is taken out.
     zones.pop_first().filter(|_| zones.is_empty())
 }

@@ -22,9 +22,9 @@ use crate::{
     types::{reason::NodeStateReason, remedy::HaltRemedy},
 };
 
-/// Why a validator does not vote, as far as its remedy differs.
+/// Why a validator does not vote. Causes that have the same remedy share a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ailment {
+enum NotVotingCause {
     FullDisk,
     Hung,
     Crashing,
@@ -44,9 +44,11 @@ pub(crate) fn shown(
     Some(Box::new(halt))
 }
 
+/// Returns the most useful advice among the recovery's own, an inhibitor that keeps the registry
+/// from acting, and the remedy for the validators that do not vote.
 fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice {
     let recovery = deployment.recovery.status();
-    let of_recovery = recovery.and_then(|shown| {
+    let recovery_advice = recovery.and_then(|shown| {
         let advice = shown.advice.as_ref()?;
         Some(Notice::new(
             &advice.code,
@@ -57,7 +59,7 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
         .and_then(|shown| shown.advice.as_ref())
         .filter(|advice| advice.code == OWNERS_MISSING);
 
-    // These say only that validators are missing, and not why.
+    // These codes say only that validators are missing, and not why.
     let bring_back = RecoveryAdvice::BringBack {
         platform: state.rules.platform,
     };
@@ -74,7 +76,8 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
             Inhibitor::ShutDown | Inhibitor::RuntimeDown { .. } | Inhibitor::SignerDown { .. }
         )
     });
-    match (remedy(state, deployment, now), of_recovery, inhibitor) {
+
+    match (remedy(state, deployment, now), recovery_advice, inhibitor) {
         (.., Some(inhibitor @ Inhibitor::ShutDown)) => inhibitor.into(),
         (_, Some(advice), _) if is_specific(&advice) => advice,
         (HaltRemedy::CheckNetwork, Some(advice), _) => advice,
@@ -101,8 +104,11 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     }
 }
 
+/// Returns the remedy for the first cause that applies to any validator.
 fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRemedy {
-    let (observed, verdicts) = (&deployment.observed, state.liveness_verdicts(now));
+    let observed = &deployment.observed;
+    let verdicts = state.liveness_verdicts(now);
+
     let label = |seat: &Seat| {
         state
             .nodes
@@ -111,28 +117,31 @@ fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRem
             .unwrap_or(&seat.member.node_id)
             .clone()
     };
-    let with = |wanted: Ailment| -> Option<Vec<&Seat>> {
+    // Both closures return `None` instead of an empty list.
+    let seats_with = |cause: NotVotingCause| -> Option<Vec<&Seat>> {
         let reason = |seat| verdicts.get(&label(seat))?.reason.as_ref();
         let seats = observed
             .seats
             .iter()
-            .filter(|seat| ailment(state, seat, reason(*seat)) == Some(wanted));
+            .filter(|seat| not_voting_cause(state, seat, reason(*seat)) == Some(cause));
         Some(Vec::from_iter(seats)).filter(|seats| !seats.is_empty())
     };
-    let nodes =
-        |wanted| -> Option<Vec<NodeId>> { Some(with(wanted)?.into_iter().map(label).collect()) };
-    // A registry that hears no node at all may be at fault itself.
-    let hears_any = verdicts
+    let nodes_with = |cause| -> Option<Vec<NodeId>> {
+        Some(seats_with(cause)?.into_iter().map(label).collect())
+    };
+
+    // If the registry hears from no node at all, the fault may be its own, so it blames no zone.
+    let hears_any_node = verdicts
         .values()
         .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped));
-    let is_off = |zone: &Zone| {
+    let is_zone_down = |zone: &Zone| {
         let has_replica = deployment
             .registry
             .zones
             .iter()
             .flatten()
-            .any(|own| own == zone);
-        hears_any
+            .any(|replica_zone| replica_zone == zone);
+        hears_any_node
             && !has_replica
             && state.nodes.all().iter().all(|(label, node)| {
                 state.failure_domain(&node.record).as_ref() != Some(zone)
@@ -141,56 +150,77 @@ fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRem
                     })
             })
     };
-    // A registry that hears no running validator takes itself for cut off, and starts nothing.
-    let may_start = !observed.is_registry_isolated(now) || with(Ailment::Silent).is_none();
-    if let Some(seats) = with(Ailment::FullDisk) {
-        let places = seats.into_iter().map(|seat| {
+
+    // A registry that hears from no running validator assumes that it is cut off, and starts
+    // nothing.
+    let may_start =
+        !observed.is_registry_isolated(now) || seats_with(NotVotingCause::Silent).is_none();
+
+    if let Some(seats) = seats_with(NotVotingCause::FullDisk) {
+        let locations = seats.into_iter().map(|seat| {
             seat.zone
                 .as_ref()
                 .map_or_else(|| label(seat).to_string(), Zone::to_string)
         });
         HaltRemedy::FreeSpace {
-            zones_or_node_labels: BTreeSet::from_iter(places).into_iter().collect(),
+            zones_or_node_labels: BTreeSet::from_iter(locations).into_iter().collect(),
         }
-    } else if let Some(nodes) = nodes(Ailment::Hung) {
+    } else if let Some(nodes) = nodes_with(NotVotingCause::Hung) {
         HaltRemedy::CheckDisks { nodes }
-    } else if let Some(nodes) = nodes(Ailment::Crashing).filter(|_| may_start) {
+    } else if let Some(nodes) = nodes_with(NotVotingCause::Crashing).filter(|_| may_start) {
         HaltRemedy::ChangeRelease { nodes }
-    } else if let Some(nodes) = nodes(Ailment::Stopped).filter(|_| may_start) {
+    } else if let Some(nodes) = nodes_with(NotVotingCause::Stopped).filter(|_| may_start) {
         HaltRemedy::StartNodes { nodes }
-    } else if let Some(seats) = with(Ailment::Silent) {
+    } else if let Some(seats) = seats_with(NotVotingCause::Silent) {
         let running = observed.seats.len() - seats.len();
         let silent = seats
             .into_iter()
-            .map(|seat| (label(seat), seat.zone.clone().filter(is_off)));
-        // Without blocks, a quorum that only says that it votes is none.
-        HaltRemedy::for_silent(
-            silent.collect(),
-            observed.current_quorum().saturating_sub(running).max(1),
-        )
-    } else if let Some(nodes) = nodes(Ailment::Starting) {
+            .map(|seat| (label(seat), seat.zone.clone().filter(is_zone_down)));
+
+        // No blocks are decided, so at least one more validator is needed even if a quorum claims
+        // to vote.
+        let missing_for_quorum = observed.current_quorum().saturating_sub(running).max(1);
+        HaltRemedy::for_silent(silent.collect(), missing_for_quorum)
+    } else if let Some(nodes) = nodes_with(NotVotingCause::Starting) {
         HaltRemedy::AwaitNodes { nodes }
     } else {
         HaltRemedy::CheckNetwork
     }
 }
 
-/// `reason` is that of the node's verdict, which no upgrade or maintenance excuses.
-fn ailment(state: &KernelState, seat: &Seat, reason: Option<&NodeStateReason>) -> Option<Ailment> {
+/// Returns why a seat's validator does not vote, if a remedy applies.
+///
+/// `reason` comes from the node's liveness verdict, which makes no allowance for an upgrade or a
+/// maintenance.
+fn not_voting_cause(
+    state: &KernelState,
+    seat: &Seat,
+    reason: Option<&NodeStateReason>,
+) -> Option<NotVotingCause> {
     let node = state.nodes.by_key(&seat.member.public_key);
-    // Between its crashes, such a validator sends heartbeats and counts as healthy.
+
+    // Check the disk first: between its crashes, a validator with a full disk sends heartbeats and
+    // counts as healthy.
     if node.is_some_and(|node| state.has_full_disk(node)) {
-        return Some(Ailment::FullDisk);
+        return Some(NotVotingCause::FullDisk);
     }
+
     let (ValidatorCondition::Failed { why, .. } | ValidatorCondition::Waiting { why, .. }) =
         &seat.condition
     else {
         return reason
             .filter(|_| !seat.condition.is_voting())
-            .map(|_| Ailment::Silent);
+            .map(|_| NotVotingCause::Silent);
     };
 
     let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
+    let awaits_operator_start = || {
+        seat.is_instance_running == Some(false)
+            && managed.is_some_and(|managed| {
+                managed.start_responsibility() == NodeStartResponsibility::Operator
+            })
+    };
+
     Some(match (why, reason.unwrap_or(why)) {
         (
             NodeStateReason::Vacant
@@ -199,25 +229,21 @@ fn ailment(state: &KernelState, seat: &Seat, reason: Option<&NodeStateReason>) -
             | NodeStateReason::Unfit { .. },
             _,
         ) => return None,
-        (_, NodeStateReason::Exited { how, .. }) if how.is_disk_full() => Ailment::FullDisk,
-        (_, NodeStateReason::Hung) => Ailment::Hung,
-        _ if seat.is_instance_running == Some(false)
-            && managed.is_some_and(|managed| {
-                managed.start_responsibility() == NodeStartResponsibility::Operator
-            }) =>
-        {
-            Ailment::Stopped
-        }
+        (_, NodeStateReason::Exited { how, .. }) if how.is_disk_full() => NotVotingCause::FullDisk,
+        (_, NodeStateReason::Hung) => NotVotingCause::Hung,
+        _ if awaits_operator_start() => NotVotingCause::Stopped,
         (
             _,
             NodeStateReason::Silent { .. }
             | NodeStateReason::Unregistered
             | NodeStateReason::NoContainer
             | NodeStateReason::Stopped { .. },
-        ) => Ailment::Silent,
-        (NodeStateReason::CrashLoop, _) | (_, NodeStateReason::Exited { .. }) => Ailment::Crashing,
-        (NodeStateReason::Syncing, _) => Ailment::Starting,
-        _ => reason.map(|_| Ailment::Starting)?,
+        ) => NotVotingCause::Silent,
+        (NodeStateReason::CrashLoop, _) | (_, NodeStateReason::Exited { .. }) => {
+            NotVotingCause::Crashing
+        }
+        (NodeStateReason::Syncing, _) => NotVotingCause::Starting,
+        _ => reason.map(|_| NotVotingCause::Starting)?,
     })
 }
 

@@ -1,5 +1,7 @@
-//! Health: what is wrong now ([`conditions`], from `warnings`, `damage` and `halt`), and what the next failure would cause
-//! ([`readiness`]). Healing reads none of it.
+//! The health of the chain: what is wrong now, and what the next failure would cause.
+//!
+//! [`conditions`] answers the first question, from the findings of `warnings`, `damage` and `halt`.
+//! [`readiness`] answers the second. Both only report: healing does not depend on them.
 
 pub mod conditions;
 pub(crate) mod damage;

@@ -1,7 +1,9 @@
-//! Readiness: if these nodes or this zone vanished now, would the chain continue, recover by itself, or need a person, and why?
+//! Readiness: if these nodes or this zone vanished now, would the chain continue, recover by
+//! itself, or need an operator, and why?
 //!
-//! [`Deployment::without`] has no rules of its own. It asks the planner's table what is permitted and how much room there is, and
-//! has the recovery rehearse on the nodes that would be left. What it cannot know, it reports as a [`Risk`] beside its answer.
+//! [`Deployment::without`] has no rules of its own. It asks the planner which operations are
+//! permitted and how many nodes may be added, and asks the recovery what would block it on the
+//! remaining nodes. Whatever cannot be known is reported as a [`Risk`] alongside the answer.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -21,7 +23,7 @@ use crate::kernel::{
     recovery::{Recovery, RecoveryClusterView, RecoveryNodeView, RecoverySummary},
 };
 
-/// What vanishes.
+/// The part of the deployment that a forecast assumes to be lost.
 #[derive(Clone, Copy, Debug)]
 pub enum Outage<'a> {
     /// These nodes, but not their machines.
@@ -115,19 +117,20 @@ impl Forecast {
 
 /// The processes of a service that healing depends on.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Replicated {
-    /// The zone of each one that is healthy; `None` where it is unknown.
+pub(crate) struct ServicePlacement {
+    /// The zone of each healthy process; `None` where the zone is unknown.
     pub(crate) zones: Vec<Option<Zone>>,
-    /// How many the service needs.
+    /// How many processes the service needs in order to work.
     pub(crate) needed: usize,
 }
 
-impl Replicated {
+impl ServicePlacement {
     /// Returns whether the service survives; `None` if that depends on an unknown zone.
     fn survives(&self, outage: Outage<'_>) -> Option<bool> {
         let Outage::Zone(lost) = outage else {
             return Some(true);
         };
+
         let outside = self
             .zones
             .iter()
@@ -135,10 +138,14 @@ impl Replicated {
             .filter(|zone| Some(*zone) != lost)
             .count();
         let unknown = self.zones.iter().filter(|zone| zone.is_none()).count();
+
         if outside >= self.needed {
-            return Some(true);
+            Some(true)
+        } else if outside + unknown < self.needed {
+            Some(false)
+        } else {
+            None
         }
-        (outside + unknown < self.needed).then_some(false)
     }
 }
 
@@ -146,10 +153,10 @@ impl Replicated {
 pub struct Deployment<'a> {
     pub(crate) observed: ObservedCluster,
     pub(crate) permits: OperationPermits,
-    pub(crate) seen: RecoveryClusterView<'a>,
+    pub(crate) recovery_view: RecoveryClusterView<'a>,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) registry: Replicated,
-    pub(crate) store: Replicated,
+    pub(crate) registry: ServicePlacement,
+    pub(crate) store: ServicePlacement,
     /// The complete full copies, with their zones.
     pub(crate) full_copies: Vec<(NodeId, Option<Zone>)>,
 }
@@ -157,36 +164,38 @@ pub struct Deployment<'a> {
 impl Deployment<'_> {
     /// Returns what an outage would cause.
     pub fn without(&self, outage: Outage<'_>) -> Forecast {
-        let left = self
+        let voting = self
             .observed
             .seats
             .iter()
-            .filter(|seat| !outage.hits_seat(seat));
-        let voting = left.filter(|seat| seat.condition.is_voting()).count();
-        let (loss, mut risks) = if self.seen.awaits_heartbeats {
+            .filter(|seat| !outage.hits_seat(seat) && seat.condition.is_voting())
+            .count();
+
+        let (loss, mut risks) = if self.recovery_view.awaits_heartbeats {
             (
                 ZoneLossEffect::Stop,
                 vec![Risk::Recovery(RecoverySummary::AwaitingHeartbeats)],
             )
         } else if voting >= self.observed.current_quorum() {
-            let obstacle = self.obstacle(AutomaticOperation::ChangeValidators, outage);
-            (
-                ZoneLossEffect::Replacement,
-                Vec::from_iter(obstacle.or_else(|| self.unfilled(outage))),
-            )
+            let risk = self
+                .obstacle(AutomaticOperation::ChangeValidators, outage)
+                .or_else(|| self.unfilled_seats(outage));
+            (ZoneLossEffect::Replacement, Vec::from_iter(risk))
         } else {
-            match self
+            let blocker = self
                 .obstacle(AutomaticOperation::Recover, outage)
-                .or_else(|| self.unrecovered(outage))
-            {
+                .or_else(|| self.recovery_blocker(outage));
+            match blocker {
                 Some(risk) => (ZoneLossEffect::Stop, vec![risk]),
-                None => (ZoneLossEffect::Recovery, self.unknowns(outage)),
+                None => (ZoneLossEffect::Recovery, self.unknown_zone_risks(outage)),
             }
         };
+
         let is_lost = |(node, zone): &(NodeId, Option<Zone>)| outage.hits(node, zone.as_ref());
         if !self.full_copies.is_empty() && self.full_copies.iter().all(is_lost) {
             risks.push(Risk::FullCopiesLost);
         }
+
         Forecast {
             loss,
             voting,
@@ -208,41 +217,44 @@ impl Deployment<'_> {
             .map(Risk::Refused)
     }
 
-    fn unknowns(&self, outage: Outage<'_>) -> Vec<Risk> {
+    /// Returns a risk for each service whose survival depends on a zone that is unknown.
+    fn unknown_zone_risks(&self, outage: Outage<'_>) -> Vec<Risk> {
         let services = [
             (&self.registry, Risk::RegistryZoneUnknown),
             (&self.store, Risk::StoreZoneUnknown),
         ];
-        let unknown = services
+        services
             .into_iter()
-            .filter(|(service, _)| service.survives(outage).is_none());
-        unknown.map(|(_, risk)| risk).collect()
+            .filter(|(service, _)| service.survives(outage).is_none())
+            .map(|(_, risk)| risk)
+            .collect()
     }
 
-    /// Returns the surviving spares. One that is not ready counts only if the runtime can replace it, should it never be.
-    fn spares(&self, outage: Outage<'_>) -> Vec<&Candidate> {
+    /// Returns the spares that survive an outage. A spare that is not ready counts only if the
+    /// runtime can replace it, in case it never becomes ready.
+    fn surviving_spares(&self, outage: Outage<'_>) -> Vec<&Candidate> {
         let starts_nodes = self.starts_nodes(outage);
-        let counts = |one: &&Candidate| {
-            !outage.hits(&one.label, one.zone.as_ref())
-                && (one.stage == CandidateStage::Ready || (starts_nodes && one.instance.is_some()))
+        let is_usable = |spare: &&Candidate| {
+            let is_replaceable = starts_nodes && spare.instance.is_some();
+            !outage.hits(&spare.label, spare.zone.as_ref())
+                && (spare.stage == CandidateStage::Ready || is_replaceable)
         };
-        self.observed.candidates.iter().filter(counts).collect()
+        self.observed.candidates.iter().filter(is_usable).collect()
     }
 
-    /// Whether the runtime would still start nodes for seats.
+    /// Returns whether the runtime would still start nodes for seats.
     fn starts_nodes(&self, outage: Outage<'_>) -> bool {
         let observed = &self.observed;
         let has_machine = match outage {
             Outage::Nodes(_) => true,
             Outage::Zone(lost) => {
-                let mut managed = observed
-                    .seats
-                    .iter()
-                    .filter(|seat| seat.instance_label.is_some());
-                observed.rules.zones.iter().any(|zone| Some(zone) != lost)
-                    || managed.any(|seat| !outage.hits_seat(seat))
+                let has_other_zone = observed.rules.zones.iter().any(|zone| Some(zone) != lost);
+                let is_surviving_managed_seat =
+                    |seat: &Seat| seat.instance_label.is_some() && !outage.hits_seat(seat);
+                has_other_zone || observed.seats.iter().any(is_surviving_managed_seat)
             }
         };
+
         has_machine
             && observed.owners.is_none()
             && self
@@ -251,7 +263,8 @@ impl Deployment<'_> {
                 .is_none()
     }
 
-    /// Returns how many nodes the runtime would add. Lost ones still count towards `MAX_NODES`, as they do while they are silent.
+    /// Returns how many nodes the runtime would add. Lost nodes still count towards `MAX_NODES`, as
+    /// they do while they are silent.
     pub(crate) fn additions(&self, outage: Outage<'_>) -> usize {
         if self.starts_nodes(outage) {
             self.observed.room_for_nodes(true)
@@ -261,49 +274,61 @@ impl Deployment<'_> {
     }
 
     /// Returns the seats that would stay empty while the quorum holds.
-    fn unfilled(&self, outage: Outage<'_>) -> Option<Risk> {
-        // Seats pass one at a time, and each replaced node makes room for the next.
+    fn unfilled_seats(&self, outage: Outage<'_>) -> Option<Risk> {
+        // Room for one new node is enough: seats are handed over one at a time, and each replaced
+        // node makes room for the next.
         if self.additions(outage) > 0 {
             return None;
         }
-        let (observed, mut spares) = (&self.observed, self.spares(outage));
-        let mut seats = 0;
-        for seat in observed
+
+        let observed = &self.observed;
+        let mut spares = self.surviving_spares(outage);
+        let seats_to_fill = observed
             .seats
             .iter()
-            .filter(|seat| outage.hits_seat(seat) || is_outgoing(seat))
-        {
-            match spares
+            .filter(|seat| outage.hits_seat(seat) || is_outgoing(seat));
+
+        let mut unfilled = 0;
+        for seat in seats_to_fill {
+            if let Some(index) = spares
                 .iter()
                 .position(|spare| observed.may_take(spare, seat))
             {
-                Some(taken) => _ = spares.remove(taken),
-                None => seats += 1,
+                spares.remove(index);
+            } else {
+                unfilled += 1;
             }
         }
-        (seats > 0).then_some(Risk::SeatsUnfilled { seats })
+        (unfilled > 0).then_some(Risk::SeatsUnfilled { seats: unfilled })
     }
 
     /// Returns what a recovery would wait for.
-    fn unrecovered(&self, outage: Outage<'_>) -> Option<Risk> {
+    fn recovery_blocker(&self, outage: Outage<'_>) -> Option<Risk> {
         let (ready, joining): (Vec<_>, Vec<_>) = self
-            .spares(outage)
+            .surviving_spares(outage)
             .into_iter()
             .partition(|spare| spare.stage == CandidateStage::Ready);
+
+        // Remove the lost nodes from the recovery's view of the cluster.
         let seats = &self.observed.seats;
-        let validators = seats
+        let surviving_keys: BTreeSet<PublicKey> = seats
             .iter()
             .filter(|seat| !outage.hits_seat(seat))
-            .map(|seat| &seat.member);
-        let left = validators.chain(ready.iter().filter_map(|spare| spare.member.as_ref()));
-        let left: BTreeSet<PublicKey> = left.map(|member| member.public_key).collect();
-        let mut seen = self.seen.clone();
-        seen.nodes.retain(|key, _| left.contains(key));
-        let added = (joining.len() + self.additions(outage)).min(seats.len());
-        let added = (0..added as u64).map(future_node);
-        seen.nodes
-            .extend(added.map(|facts| (facts.member.public_key, facts)));
-        self.recovery.predict_blocker(&seen).map(Risk::Recovery)
+            .map(|seat| &seat.member)
+            .chain(ready.iter().filter_map(|spare| spare.member.as_ref()))
+            .map(|member| member.public_key)
+            .collect();
+        let mut view = self.recovery_view.clone();
+        view.nodes.retain(|key, _| surviving_keys.contains(key));
+
+        // Add placeholders for the spares that are still joining, and for the nodes that the
+        // runtime would start.
+        let future_node_count = (joining.len() + self.additions(outage)).min(seats.len());
+        let future_nodes = (0..future_node_count as u64).map(future_node);
+        view.nodes
+            .extend(future_nodes.map(|node| (node.member.public_key, node)));
+
+        self.recovery.predict_blocker(&view).map(Risk::Recovery)
     }
 }
 

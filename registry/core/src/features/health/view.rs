@@ -43,43 +43,50 @@ pub(crate) fn readiness(
         let inhibitor = deployment.permits.refusal(*operation)?;
         Some((<&str>::from(operation).to_owned(), Notice::from(inhibitor)))
     });
+
     HealingReadiness {
         chain_halt: halt::shown(state, deployment, now),
         nodes_behind_on_epoch: proposals::lagging_nodes(state, now),
-        healing_blocked_by: blocked(deployment, plan),
+        healing_blocked_by: healing_blockers(deployment, plan),
         refused_operations: refused.collect(),
-        loss_forecasts: losses(deployment),
+        loss_forecasts: loss_forecasts(deployment),
     }
 }
 
 /// Returns why healing is off, or why a healing that is due waits for a person.
-fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
-    let inhibitors = deployment.permits.inhibitors().iter();
-    // Without a runtime, spares still take seats.
-    let inhibitors = inhibitors
+fn healing_blockers(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
+    // The lack of a runtime does not block healing, because spares still take seats.
+    let lasting_inhibitors = deployment
+        .permits
+        .inhibitors()
+        .iter()
         .filter(|inhibitor| !inhibitor.is_transient() && **inhibitor != Inhibitor::NoRuntime);
-    let is_due = deployment.observed.seats.iter().any(is_outgoing);
-    let stuck = plan.wait_reasons.iter().filter(|waiting| match waiting {
+
+    let is_replacement_due = deployment.observed.seats.iter().any(is_outgoing);
+    let blocking_waits = plan.wait_reasons.iter().filter(|waiting| match waiting {
         PlanWaitReason::UnmanagedNodesNeeded { .. }
         | PlanWaitReason::NodeLimit { .. }
-        | PlanWaitReason::Contact { .. } => is_due,
+        | PlanWaitReason::Contact { .. } => is_replacement_due,
         PlanWaitReason::AllStopped => true,
         other => other.is_alert(),
     });
-    let mut blocked: Vec<Notice> = inhibitors
+
+    let mut blockers: Vec<Notice> = lasting_inhibitors
         .map(Notice::from)
-        .chain(stuck.map(Notice::from))
+        .chain(blocking_waits.map(Notice::from))
         .collect();
-    if let Some(shown) = deployment.recovery.status()
-        && shown.phase == RecoveryPhase::Waiting
-        && !blocked.contains(&shown.summary)
+    if let Some(recovery) = deployment.recovery.status()
+        && recovery.phase == RecoveryPhase::Waiting
+        && !blockers.contains(&recovery.summary)
     {
-        blocked.push(shown.summary.clone());
+        blockers.push(recovery.summary.clone());
     }
-    blocked
+    blockers
 }
 
-fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
+/// Returns a forecast for the loss of each voting validator. If the quorum survives a single loss,
+/// one more forecast covers the smallest group whose loss it would not survive.
+fn loss_forecasts(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
     let observed = &deployment.observed;
     let Some(margin) = observed
         .voting_count()
@@ -87,6 +94,7 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
     else {
         return Vec::new();
     };
+
     let loss_of = |nodes: Vec<NodeId>| {
         let forecast = deployment.without(Outage::Nodes(&nodes));
         NodeLossForecast {
@@ -102,13 +110,15 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
     let mut losses: Vec<NodeLossForecast> = voters
         .map(|seat| loss_of(vec![seat.member.node_id.clone()]))
         .collect();
+
     if margin > 0 {
-        // With owners it matters which ones fail: take those that have no spare.
-        let mut worst: Vec<&NodeLossForecast> = losses.iter().collect();
-        worst.sort_by_key(|one| one.operator_needed_reasons.is_empty());
-        let nodes = worst[..=margin]
+        // On a chain with owners it matters which validators fail. Assume the worst, and take those
+        // that have no spare first.
+        let mut worst_first: Vec<&NodeLossForecast> = losses.iter().collect();
+        worst_first.sort_by_key(|loss| loss.operator_needed_reasons.is_empty());
+        let nodes = worst_first[..=margin]
             .iter()
-            .flat_map(|one| one.assumed_lost_nodes.clone());
+            .flat_map(|loss| loss.assumed_lost_nodes.clone());
         losses.push(loss_of(nodes.collect()));
     }
     losses
@@ -117,82 +127,95 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
 /// Returns what the loss of each zone means; `None` where no validator has a zone.
 pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
     let observed = &deployment.observed;
-    let mut seats = BTreeMap::<Option<&Zone>, Vec<NodeId>>::new();
+    let mut validators_by_zone = BTreeMap::<Option<&Zone>, Vec<NodeId>>::new();
     for seat in &observed.seats {
-        seats
+        validators_by_zone
             .entry(seat.zone.as_ref())
             .or_default()
             .push(seat.member.node_id.clone());
     }
-    if seats.keys().all(Option::is_none) {
+    if validators_by_zone.keys().all(Option::is_none) {
         return None;
     }
-    let zones = seats.into_iter().map(|(zone, validators)| {
-        let forecast = deployment.without(Outage::Zone(zone));
-        ZoneStatus {
-            zone: zone.cloned(),
-            validators,
-            voting_validators_elsewhere: forecast.voting,
-            effect_of_loss: forecast.loss,
-            operator_needed_reasons: forecast.reasons(),
-        }
-    });
-    let zones: Vec<ZoneStatus> = zones.collect();
-    let mut left = observed.voting_count();
-    let mut largest: Vec<usize> = zones
-        .iter()
-        .map(|zone| left - zone.voting_validators_elsewhere)
+
+    let zones: Vec<ZoneStatus> = validators_by_zone
+        .into_iter()
+        .map(|(zone, validators)| {
+            let forecast = deployment.without(Outage::Zone(zone));
+            ZoneStatus {
+                zone: zone.cloned(),
+                validators,
+                voting_validators_elsewhere: forecast.voting,
+                effect_of_loss: forecast.loss,
+                operator_needed_reasons: forecast.reasons(),
+            }
+        })
         .collect();
-    largest.sort_unstable_by_key(|voting| Reverse(*voting));
-    let keeps_quorum = |lost: &usize| {
-        left -= lost;
-        left >= observed.current_quorum()
+
+    // Count how many zones may fail in the worst case, which is that the largest fail first.
+    let mut remaining_voters = observed.voting_count();
+    let mut voters_per_zone: Vec<usize> = zones
+        .iter()
+        .map(|zone| remaining_voters - zone.voting_validators_elsewhere)
+        .collect();
+    voters_per_zone.sort_unstable_by_key(|voters| Reverse(*voters));
+    let keeps_quorum = |lost_voters: &usize| {
+        remaining_voters -= lost_voters;
+        remaining_voters >= observed.current_quorum()
     };
-    let tolerated = largest.into_iter().take_while(keeps_quorum).count();
+    let tolerated_zone_failures = voters_per_zone.into_iter().take_while(keeps_quorum).count();
+
     Some(ZonesStatus {
-        tolerated_zone_failures: tolerated,
+        tolerated_zone_failures,
         zones,
     })
 }
 
-/// Returns the warnings about zones. A chain in a single zone has made no choice of a place, and one without a quorum has a more
-/// urgent problem.
+/// Returns the warnings about zones.
+///
+/// A chain in a single zone gets none, because it has no choice of where to place validators.
+/// Neither does a chain without a quorum, which has a more urgent problem.
 pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -> Vec<Warning> {
     let observed = &deployment.observed;
-    let (n, quorum) = (observed.seats.len(), observed.current_quorum());
-    let of_spares = observed
+    let seat_count = observed.seats.len();
+    let quorum = observed.current_quorum();
+
+    let candidate_zones = observed
         .candidates
         .iter()
-        .map(|one| &one.zone)
+        .map(|candidate| &candidate.zone)
         .filter(|zone| zone.is_some());
-    let used: BTreeSet<&Option<Zone>> = zones
+    let used_zones: BTreeSet<&Option<Zone>> = zones
         .iter()
         .map(|zone| &zone.zone)
-        .chain(of_spares)
+        .chain(candidate_zones)
         .collect();
-    if used.len() < 2 || observed.voting_count() < quorum {
+    if used_zones.len() < 2 || observed.voting_count() < quorum {
         return Vec::new();
     }
-    let fullest = zones
+
+    let fullest_zone = zones
         .iter()
         .min_by_key(|zone| Reverse(zone.validators.len()));
-    let full = fullest
-        .filter(|zone| zone.validators.len() > n - quorum)
+    let too_full = fullest_zone
+        .filter(|zone| zone.validators.len() > seat_count - quorum)
         .map(|zone| Warning::FullZone {
             zone: zone.zone.clone(),
             validators: zone.validators.len(),
-            n,
+            n: seat_count,
             quorum,
             loss: zone.effect_of_loss,
         });
-    let stopping = zones
+
+    let at_risk = zones
         .iter()
-        .filter(|zone| zone.effect_of_loss == ZoneLossEffect::Stop);
-    let at_risk = stopping.filter_map(|zone| {
-        Some(Warning::ZoneAtRisk {
-            zone: zone.zone.clone(),
-            why: zone.operator_needed_reasons.first()?.clone(),
-        })
-    });
-    full.into_iter().chain(at_risk).collect()
+        .filter(|zone| zone.effect_of_loss == ZoneLossEffect::Stop)
+        .filter_map(|zone| {
+            Some(Warning::ZoneAtRisk {
+                zone: zone.zone.clone(),
+                why: zone.operator_needed_reasons.first()?.clone(),
+            })
+        });
+
+    too_full.into_iter().chain(at_risk).collect()
 }

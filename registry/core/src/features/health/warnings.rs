@@ -39,12 +39,12 @@ pub enum Warning {
     PlainHttp,
     /// With `RECOVERY_TRUST` no recovery runs by itself.
     TrustNeverMet {
-        /// Validators.
+        /// The number of validators.
         validators: usize,
     },
     /// The chain stands still when a zone fails.
     FullZone {
-        /// The zone; `None`: the validators that name none, and may share it.
+        /// The zone. `None` stands for the validators without a zone, which may all share one.
         zone: Option<Zone>,
         /// Validators in this zone.
         validators: usize,
@@ -57,7 +57,7 @@ pub enum Warning {
     },
     /// The loss of one of several zones would need an operator.
     ZoneAtRisk {
-        /// The zone; `None`: the validators that name none, and may share it.
+        /// The zone. `None` stands for the validators without a zone, which may all share one.
         zone: Option<Zone>,
         /// Why the chain would not recover by itself.
         why: Notice,
@@ -132,7 +132,8 @@ pub enum Warning {
         /// Labels of the nodes.
         nodes: Vec<NodeId>,
     },
-    /// Former validators that the registry refuses are running in an epoch in which they had a seat.
+    /// Former validators, which the registry refuses, are running in an old epoch in which they had
+    /// a seat.
     FormerValidatorBack {
         /// Their labels in that epoch.
         nodes: Vec<NodeId>,
@@ -144,14 +145,14 @@ pub enum Warning {
     },
     /// The timestamp of the last block is ahead of the registry's clock.
     HeadInFuture {
-        /// By how much.
+        /// How far the timestamp is ahead.
         seconds: u64,
     },
     /// TLS certificates of nodes are due for renewal.
     CertificateExpiring {
         /// Labels of the nodes.
         nodes: Vec<NodeId>,
-        /// When the first one expires, RFC 3339.
+        /// When the first certificate expires, in RFC 3339 format.
         time: String,
     },
     /// The store lacks writes that it had synced.
@@ -163,7 +164,7 @@ pub enum Warning {
     },
     /// `AUTHORITY_COMMAND` refuses a message of the size that a recovery may need.
     SignerLimited {
-        /// That size.
+        /// The size of the refused message.
         bytes: usize,
         /// The program's answer.
         fault: Notice,
@@ -186,12 +187,11 @@ impl Warning {
     pub fn declarations(platform: Platform) -> Vec<HealthConditionDeclaration> {
         let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
         let zone = || "eu-1".parse::<Zone>().expect("a valid name");
-        let (critical, warning, info) = (
-            AlertPolicy::critical,
-            AlertPolicy::warning,
-            AlertPolicy::INFO,
-        );
+        let critical = AlertPolicy::critical;
+        let warning = AlertPolicy::warning;
+        let info = AlertPolicy::INFO;
         let damaged = critical("AxolotlDiskDamaged");
+
         vec![
             critical("AxolotlCannotHeal").declare(&Self::CannotHeal {
                 fault: Notice::new("no_image", "there is no image axolotl-node"),
@@ -398,7 +398,7 @@ impl fmt::Display for Warning {
                 })?;
                 match n - quorum {
                     0 => f.write_str("; four validators in four zones tolerate a zone failure"),
-                    most => write!(f, "; with at most {most} per zone it keeps running"),
+                    tolerated => write!(f, "; with at most {tolerated} per zone it keeps running"),
                 }
             }
             Self::SparesMissing {
@@ -407,9 +407,10 @@ impl fmt::Display for Warning {
                 managed,
             } => {
                 write!(f, "{ready} of {wanted} spares are ready; ")?;
-                f.write_str(match managed {
-                    true => "more are added once no validator is down and there is room: see `plan` in GET /status",
-                    false => "start any node or machine that is down, or add one",
+                f.write_str(if *managed {
+                    "more are added once no validator is down and there is room: see `plan` in GET /status"
+                } else {
+                    "start any node or machine that is down, or add one"
                 })
             }
             Self::OwnerShare { owner, seats, n } => write!(
@@ -433,14 +434,16 @@ impl fmt::Display for Warning {
     }
 }
 
-/// Conditions that the shell observes. They are shown as warnings, and affect no healing.
+/// Conditions that the registry's I/O shell observes. They are shown as warnings, and do not affect
+/// healing.
 #[derive(Debug, Default)]
 pub(crate) struct ShellReports {
     /// Why the last alert was not delivered, if it was not.
     pub(crate) delivery_failure: Option<String>,
     /// Running nodes that were started with other settings than the current ones.
     pub(crate) stale_nodes: Vec<NodeId>,
-    /// Size of a message that the signer refuses although it signs short ones, and its answer.
+    /// The size in bytes of a message that the signer refuses although it signs short messages, and
+    /// the signer's answer.
     pub(crate) signer_limit: Option<(usize, Notice)>,
     /// The replicas and their store.
     pub(crate) control: ControlPlane,
@@ -449,11 +452,21 @@ pub(crate) struct ShellReports {
 impl ShellReports {
     /// Returns a warning for each condition that holds.
     pub(crate) fn warnings(&self, platform: Platform) -> impl Iterator<Item = Warning> {
-        let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
-        let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
-        let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes, platform });
-        let alone = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
-        let down = self
+        let undelivered = self
+            .delivery_failure
+            .clone()
+            .map(|cause| Warning::AlertsUndelivered { cause });
+        let signer_limited = self
+            .signer_limit
+            .clone()
+            .map(|(bytes, fault)| Warning::SignerLimited { bytes, fault });
+
+        let nodes = self.stale_nodes.clone();
+        let stale_settings =
+            (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes, platform });
+
+        let no_standby = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
+        let etcd_members_down = self
             .control
             .etcd_members
             .iter()
@@ -464,13 +477,13 @@ impl ShellReports {
                 }),
                 EtcdMemberHealth::Up | EtcdMemberHealth::Unknown => None,
             });
-        let refused = self.signer_limit.clone();
+
         undelivered
             .into_iter()
-            .chain(refused.map(|(bytes, fault)| Warning::SignerLimited { bytes, fault }))
-            .chain(stale)
-            .chain(alone)
-            .chain(down)
+            .chain(signer_limited)
+            .chain(stale_settings)
+            .chain(no_standby)
+            .chain(etcd_members_down)
     }
 }
 
@@ -479,15 +492,18 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     let set = state.membership.chain().map(|chain| &chain.validators);
     let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
     let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
-    let enforced = set.map(ValidatorSet::fault_model).unwrap_or_default();
-    let needed = state
-        .rules
-        .survivor_fault_model
+
+    // Both the registry's setting and the fault model that the chain enforces must be satisfied.
+    let configured_model = state.rules.survivor_fault_model;
+    let enforced_model = set.map(ValidatorSet::fault_model).unwrap_or_default();
+    let needed_survivors = configured_model
         .required_survivors(rule, validators)
-        .max(enforced.enforced_survivors(rule, validators));
-    let never = [state.rules.survivor_fault_model, enforced].contains(&FaultModel::Byzantine)
-        && needed >= rule.quorum(validators);
-    never.then_some(Warning::TrustNeverMet { validators })
+        .max(enforced_model.enforced_survivors(rule, validators));
+
+    // A recovery runs only when the quorum is lost, so it can never have a quorum of survivors.
+    let is_byzantine = [configured_model, enforced_model].contains(&FaultModel::Byzantine);
+    let is_never_met = is_byzantine && needed_survivors >= rule.quorum(validators);
+    is_never_met.then_some(Warning::TrustNeverMet { validators })
 }
 
 /// Returns what keeps the registry from working.
@@ -510,71 +526,78 @@ pub(crate) fn obstacles<'a>(
 
 /// Returns what an operator should know besides obstacles.
 pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
-    let open = cluster.kernel.rules.open_registration;
-    let lost = cluster
-        .kernel
+    let state = &cluster.kernel;
+    let nodes_without_data: Vec<NodeId> = state
         .nodes
         .all()
         .values()
-        .filter(|node| node.has_lost_data() && cluster.kernel.is_trusted(&node.record));
-    let nodes: Vec<NodeId> = lost.map(|node| node.record.label.clone()).collect();
-    let expired = cluster.maintenance.reservation().filter(|one| one.expired);
+        .filter(|node| node.has_lost_data() && state.is_trusted(&node.record))
+        .map(|node| node.record.label.clone())
+        .collect();
+    let expired_reservation = cluster
+        .maintenance
+        .reservation()
+        .filter(|reservation| reservation.expired);
+    let lacks_charter = state
+        .membership
+        .ownership()
+        .is_some_and(|ownership| ownership.charter.is_none());
+
     let warnings = [
-        refusals::refusal_to_show(&cluster.kernel).map(|fault| Warning::CannotHeal {
+        refusals::refusal_to_show(state).map(|fault| Warning::CannotHeal {
             fault: fault.clone(),
         }),
-        (!nodes.is_empty()).then_some(Warning::DataLost { nodes }),
-        open.then_some(Warning::OpenRegistration),
-        cluster
-            .kernel
-            .rules
-            .exposes_plain_http
-            .then_some(Warning::PlainHttp),
-        trust_warning(&cluster.kernel),
-        expired.map(|one| Warning::MaintenanceExpired {
-            zone: one.zone.clone(),
+        (!nodes_without_data.is_empty()).then_some(Warning::DataLost {
+            nodes: nodes_without_data,
         }),
-        cluster
-            .kernel
-            .membership
-            .ownership()
-            .filter(|owned| owned.charter.is_none())
-            .map(|_| Warning::NoCharter),
-        cluster
-            .kernel
+        state
+            .rules
+            .open_registration
+            .then_some(Warning::OpenRegistration),
+        state.rules.exposes_plain_http.then_some(Warning::PlainHttp),
+        trust_warning(state),
+        expired_reservation.map(|reservation| Warning::MaintenanceExpired {
+            zone: reservation.zone.clone(),
+        }),
+        lacks_charter.then_some(Warning::NoCharter),
+        state
             .rules
             .genesis_template_differences
             .clone()
             .map(|differences| Warning::TemplateIgnored { differences }),
-        cluster
-            .kernel
-            .fleet
-            .is_shut_down()
-            .then_some(Warning::ShutDown),
+        state.fleet.is_shut_down().then_some(Warning::ShutDown),
     ];
-    let warnings = warnings.into_iter().flatten();
-    warnings.chain(share_warnings(&cluster.kernel)).collect()
+    warnings
+        .into_iter()
+        .flatten()
+        .chain(share_warnings(state))
+        .collect()
 }
 
 /// Returns a warning for each owner of a third of the seats or more.
 fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
     let ownership = state.membership.ownership();
-    let n = ownership.map_or(0, |owned| owned.seats.len());
-    let shares = ownership.into_iter().flat_map(|owned| owned.shares());
-    let large = shares.filter(move |share| 3 * share.seat_count >= n);
-    large.map(move |share| Warning::OwnerShare {
-        owner: share.name,
-        seats: share.seat_count,
-        n,
-    })
+    let total_seats = ownership.map_or(0, |ownership| ownership.seats.len());
+
+    ownership
+        .into_iter()
+        .flat_map(|ownership| ownership.shares())
+        .filter(move |share| 3 * share.seat_count >= total_seats)
+        .map(move |share| Warning::OwnerShare {
+            owner: share.name,
+            seats: share.seat_count,
+            n: total_seats,
+        })
 }
 
-/// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.
+/// Returns a warning if spares are missing. A registry that has just started gives none, because it
+/// has not heard from the spares yet.
 pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<Warning> {
     let wanted = state.rules.spare_nodes;
     if wanted == 0 || state.membership.chain().is_none() || state.rules.is_recent(Now::ZERO, now) {
         return None;
     }
+
     let (ready, joining) = spare_reports::count(state, &state.liveness_verdicts(now), now);
     let managed = state.fleet.runs_nodes();
     let expected = if managed { ready + joining } else { ready };

@@ -1,6 +1,7 @@
 //! Counts the running copies of each block.
 //!
-//! Only trusted nodes count, only while they report, and only for the blocks that they hold with their receipts.
+//! Only trusted nodes count, only while they send heartbeats, and only for the blocks that they
+//! hold together with the receipts.
 
 use axolotl_common::{
     BlockCopies, BlockRanges, Height, PublicKey,
@@ -18,7 +19,8 @@ use crate::{
     mutant,
 };
 
-/// Stands for the head, which heartbeats report at different moments.
+/// Stands for the chain's head in block ranges. Heartbeats are sent at different moments, so the
+/// heights that they report for the head differ.
 pub(crate) const HEAD: Height = Height(u64::MAX);
 
 /// A running node that peers can fetch blocks from.
@@ -39,7 +41,8 @@ pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
     held.without(&gaps(beat))
 }
 
-/// Returns the blocks from its oldest on that a node cannot serve. Earlier releases name only the lowest damaged one.
+/// Returns the blocks that a node cannot serve, from its oldest block on. A node of an earlier
+/// release reports only its lowest damaged block.
 fn gaps(beat: &Heartbeat) -> BlockRanges {
     let damaged = beat
         .block_damage
@@ -48,9 +51,15 @@ fn gaps(beat: &Heartbeat) -> BlockRanges {
         .union(&damaged.into_iter().collect())
 }
 
-/// Returns a node with its blocks, if it runs and they count.
+/// Returns whether a heartbeat reports damaged blocks that are not repaired yet.
+fn has_unrepaired_blocks(beat: &Heartbeat) -> bool {
+    beat.block_damage
+        .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
+}
+
+/// Returns a node with its blocks, if the node runs and its blocks can be relied on.
 pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<Holder<'a>> {
-    let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
+    let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
         .unfit_reason
@@ -58,10 +67,10 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
         .is_some_and(|why| why.code == UNFIT_CONFLICT);
     let is_forked = reports_conflict || state.epoch_certificates.contradiction(key).is_some();
 
-    let counts = now.saturating_sub(*at) < state.rules.timings.unhealthy_after
+    let is_reliable = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after
         && state.is_trusted(&node.record)
         && !(is_forked || beat.is_data_directory_lost || node.is_hung());
-    counts.then(|| Holder {
+    is_reliable.then(|| Holder {
         node,
         beat,
         blocks: claimed(state, beat),
@@ -70,8 +79,12 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
 
 /// Returns the running nodes whose blocks count.
 pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<Holder<'_>> {
-    let nodes = state.nodes.all().values();
-    nodes.filter_map(|node| holder(state, node, now)).collect()
+    state
+        .nodes
+        .all()
+        .values()
+        .filter_map(|node| holder(state, node, now))
+        .collect()
 }
 
 /// Returns the copies that these holders have.
@@ -85,19 +98,16 @@ pub(crate) fn of<'a, 'b: 'a>(
 
 /// Returns the damaged blocks of running nodes that no running node can replace.
 ///
-/// It needs no [`Census`], which there is not while the only node has lost its head. Each node
-/// counts up to its own height only: a successor that is stuck below the damage may not know that
-/// it is behind.
+/// This works without a [`Census`], because there is none while the only node has lost its head.
+/// Each node counts only up to its own height: a replacement node that is stuck below the damage
+/// may not know that it is behind.
 pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     let mut damaged = BlockRanges::default();
     let mut intact = BlockCopies::default();
     for Holder { node, beat, blocks } in holders(state, now) {
         let reached = BlockRanges::of(Height(0), beat.height);
         intact.add(node, blocks.intersection(&reached));
-        if beat
-            .block_damage
-            .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
-        {
+        if has_unrepaired_blocks(beat) {
             damaged = damaged.union(&gaps(beat).intersection(&reached));
         }
     }
@@ -105,19 +115,20 @@ pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     intact.missing(&damaged)
 }
 
-/// The running copies at one moment.
+/// Which running nodes hold which blocks at one moment, and which blocks the chain should have.
 #[derive(Clone, Debug)]
 pub(crate) struct Census<'a> {
     state: &'a KernelState,
     pub(crate) holders: Vec<Holder<'a>>,
     /// The blocks that the chain is meant to keep.
     wanted: BlockRanges,
-    /// Those of them that a running node is configured to keep, and so would fetch.
+    /// The wanted blocks that a running node is configured to keep, and so would fetch.
     pub(crate) fetchable: BlockRanges,
 }
 
 impl<'a> Census<'a> {
-    /// Counts; `None` while that would mislead, because no node is at the head or a new registry has not heard them all.
+    /// Counts the copies. Returns `None` while the result would mislead: when no node is at the
+    /// head, or when the registry has just started and has not heard from every node.
     pub(crate) fn of(cluster: &'a Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<Self> {
         let state = &cluster.kernel;
         state.membership.chain()?;
@@ -128,10 +139,10 @@ impl<'a> Census<'a> {
                 && node.volatile.last_heartbeat.is_none()
                 && state.is_trusted(&node.record)
         };
-        let is_early =
+        let awaits_heartbeats =
             now < state.rules.timings.unhealthy_after && state.nodes.all().values().any(is_awaited);
         let holders = holders(state, now);
-        if is_early || holders.iter().all(|holder| holder.beat.syncing) {
+        if awaits_heartbeats || holders.iter().all(|holder| holder.beat.syncing) {
             return None;
         }
 
@@ -161,18 +172,20 @@ impl<'a> Census<'a> {
         of(self.holders.iter()).missing(&self.wanted)
     }
 
-    /// Returns the unserved blocks that a running node would take from a reader.
+    /// Returns the unserved blocks that a running node would fetch if a reader offered them.
     pub(crate) fn awaited(&self) -> BlockRanges {
         self.unserved().intersection(&self.fetchable)
     }
 
-    /// Whether a node runs, and its blocks count.
+    /// Returns whether a node runs, and its blocks count.
     pub(crate) fn counts(&self, key: &PublicKey) -> bool {
-        let mut holders = self.holders.iter();
-        holders.any(|holder| holder.node.record.public_key == *key)
+        self.holders
+            .iter()
+            .any(|holder| holder.node.record.public_key == *key)
     }
 
-    /// Returns the blocks below the oldest one of every node. Backfill can only add them from the top.
+    /// Returns the wanted blocks below the oldest block of every node that is at the head. A
+    /// backfill can add them only from the highest down.
     pub(crate) fn below_all(&self) -> BlockRanges {
         let at_head = self.holders.iter().filter(|holder| !holder.beat.syncing);
         let oldest = at_head.map(|holder| holder.beat.oldest_block).min();
@@ -182,30 +195,29 @@ impl<'a> Census<'a> {
 
     /// Returns the blocks that are being repaired, which have a condition of their own.
     pub(crate) fn damaged(&self) -> BlockRanges {
-        let beats = self.holders.iter().map(|holder| holder.beat);
-        let damaged = beats.filter(|beat| {
-            beat.block_damage
-                .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
-        });
-        damaged.fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
+        self.holders
+            .iter()
+            .map(|holder| holder.beat)
+            .filter(|beat| has_unrepaired_blocks(beat))
+            .fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
     }
 
-    /// Returns the served blocks that have too few lasting copies, and how many they should have. Nodes that prune by their
-    /// settings, or leave, are no lasting copies; a chain with few others needs only those.
+    /// Returns the served blocks that have too few lasting copies, and how many they should have.
+    ///
+    /// A node that prunes because of its settings, or that is leaving, is not a lasting copy. No
+    /// more copies are required than there are lasting nodes.
     pub(crate) fn scarce(&self) -> (BlockRanges, usize) {
-        let lasts = |holder: &&Holder<'_>| {
+        let is_lasting = |holder: &&Holder<'_>| {
             holder.beat.block_retention.is_some()
                 && !holder.beat.syncing
                 && holder.node.record.requested_departure.is_none()
                 && !full_copies::may_prune(self.state, holder.node)
         };
-        let lasting: Vec<_> = self.holders.iter().filter(lasts).collect();
+        let lasting: Vec<_> = self.holders.iter().filter(is_lasting).collect();
         let needed = serving::copies_needed(self.state).min(lasting.len());
 
         let served = self.wanted.without(&self.unserved());
-        (
-            of(lasting.into_iter()).under_replicated(&served, needed),
-            needed,
-        )
+        let under_replicated = of(lasting.into_iter()).under_replicated(&served, needed);
+        (under_replicated, needed)
     }
 }

@@ -1,4 +1,4 @@
-//! Warnings about space: for the data of nodes, for their size budgets, and for the registry's back-up.
+//! Warnings about disk space, the size budgets of nodes, and the size of the registry's backup.
 
 use std::fmt;
 
@@ -22,25 +22,27 @@ use crate::{
     },
 };
 
-/// The operator is warned when a budget is exceeded by this part of it: a node overshoots a little before it prunes.
-const BUDGET_SLACK_PART: u64 = 8;
-/// Most data of a Secret, in which a Kubernetes cluster keeps the registry's back-up, KiB.
-const SECRET_KB: usize = 1_024;
-/// The operator is warned when the back-up is larger, KiB: the rest lasts for hundreds of changes of the validators.
-const LARGE_BACKUP_KB: usize = 768;
+/// A node may exceed its size budget by the budget divided by this number without a warning,
+/// because it overshoots a little before it prunes.
+const BUDGET_SLACK_DIVISOR: u64 = 8;
+/// The largest size of a Kubernetes Secret, in which a cluster keeps the registry's backup.
+const MAX_SECRET_KIB: usize = 1_024;
+/// The size of the registry's backup above which the operator is warned. The remaining space lasts
+/// for hundreds of changes of the validator set.
+const LARGE_BACKUP_KIB: usize = 768;
 
 /// A warning about the space for a node's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum DiskWarning {
-    /// By the trend, the space is used up soon.
+    /// At the recent rate of growth, a node's disk will soon be full.
     DiskFillsUp {
         /// Label of the node.
         node: NodeId,
-        /// Whole hours until then.
+        /// Whole hours until the disk is full.
         hours: u64,
-        /// The same in whole days.
+        /// Whole days until the disk is full.
         days: u64,
     },
     /// Little space is left.
@@ -64,7 +66,7 @@ pub enum DiskWarning {
     FullCopiesMissing {
         /// Complete full copies.
         have: usize,
-        /// Those that there must be.
+        /// The required number of full copies.
         wanted: usize,
         /// Whether a trusted node holds block 1, so that full copies can be made.
         first_block_held: bool,
@@ -78,7 +80,7 @@ pub enum DiskWarning {
         /// Its budget, MiB.
         budget_mib: u64,
     },
-    /// The cluster soon takes no newer back-up of the registry.
+    /// The registry's backup will soon be too large for the Kubernetes Secret that holds it.
     BackupFillsUp {
         /// Size of the back-up, KiB.
         kb: usize,
@@ -93,7 +95,7 @@ impl DiskWarning {
         let node = || NodeId::numbered(3);
         let later = AlertPolicy::warning("AxolotlDiskFullWithinAWeek").with_delay_s(60);
         vec![
-            // Later alerts would only be its consequences.
+            // Alert without delay: any later alerts would only be consequences of a full disk.
             AlertPolicy::warning("AxolotlDiskFullWithinADay")
                 .with_delay_s(0)
                 .declare(&Self::DiskNearlyFull {
@@ -125,7 +127,7 @@ impl DiskWarning {
             }),
             AlertPolicy::warning("AxolotlBackupOverdue").declare(&Self::BackupFillsUp {
                 kb: 800,
-                most_kb: SECRET_KB,
+                most_kb: MAX_SECRET_KIB,
             }),
         ]
     }
@@ -200,32 +202,39 @@ impl fmt::Display for DiskWarning {
     }
 }
 
-/// Returns the warnings about space, each for the node that it concerns most.
+/// Returns the warnings about space, each for the node that is worst affected.
 pub(crate) fn disk_warnings(
     state: &KernelState,
     now: Now,
     backup_bytes: usize,
     unexpanded: &[(NodeId, Notice)],
 ) -> Vec<DiskWarning> {
-    let is_current = |node: &&Node| {
-        let beat = node.volatile.last_heartbeat.as_ref();
-        beat.is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after)
+    let has_recent_heartbeat = |node: &&Node| {
+        let heartbeat = node.volatile.last_heartbeat.as_ref();
+        heartbeat
+            .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after)
     };
-    let nodes = state.nodes.all().values().filter(is_current);
-    let nodes: Vec<&Node> = nodes
+    let nodes: Vec<&Node> = state
+        .nodes
+        .all()
+        .values()
+        .filter(has_recent_heartbeat)
         .filter(|node| state.is_trusted(&node.record))
         .collect();
+
     let volumes = unexpanded
         .first()
         .map(|(_, fault)| DiskWarning::VolumeNotExpanded {
             nodes: unexpanded.iter().map(|(node, _)| node.clone()).collect(),
             fault: fault.clone(),
         });
+
     let kb = backup_bytes.div_ceil(1 << 10);
-    let backup = (kb > LARGE_BACKUP_KB).then_some(DiskWarning::BackupFillsUp {
+    let backup = (kb > LARGE_BACKUP_KIB).then_some(DiskWarning::BackupFillsUp {
         kb,
-        most_kb: SECRET_KB,
+        most_kb: MAX_SECRET_KIB,
     });
+
     let warnings = [
         nearly_full(state, &nodes),
         fills_up(&nodes),
@@ -236,18 +245,23 @@ pub(crate) fn disk_warnings(
     warnings.into_iter().flatten().collect()
 }
 
+/// Returns a warning for the node with the least free space, if any disk is full or nearly full.
 fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
-    let short = nodes.iter().filter_map(|node| {
-        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
-        let (left, total) = free_and_total_bytes(&beat.resources?, state.disk_limit(&node.record));
+    let nearly_full_disks = nodes.iter().filter_map(|node| {
+        let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
+        let (free_bytes, total_bytes) =
+            free_and_total_bytes(&heartbeat.resources?, state.disk_limit(&node.record));
         let space = DiskSpace {
-            free_bytes: left,
-            total_bytes: total,
+            free_bytes,
+            total_bytes,
         };
-        space.is_nearly_full().then_some((left, &node.record.label))
+        space
+            .is_nearly_full()
+            .then_some((free_bytes, &node.record.label))
     });
-    // A full disk ends the heartbeats, and must not end the warning.
-    let all = state.nodes.all();
+
+    // Look at silent nodes too: a full disk stops the heartbeats, and must not clear the warning.
+    let all_nodes = state.nodes.all();
     let is_in_use = |node: &Node| {
         node.record.requested_departure.is_none()
             && node.record.superseded_by.is_none()
@@ -256,33 +270,31 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
                 .successors_by_label(&node.record)
                 .any(|later| state.is_trusted(later))
     };
-    let full = all.iter().filter_map(|(label, node)| {
-        Some((
-            node.free_bytes_if_disk_full()
-                .filter(|_| state.is_trusted(&node.record) && is_in_use(node))?,
-            label,
-        ))
+    let full_disks = all_nodes.iter().filter_map(|(label, node)| {
+        let free_bytes = node.free_bytes_if_disk_full()?;
+        (state.is_trusted(&node.record) && is_in_use(node)).then_some((free_bytes, label))
     });
-    short
-        .chain(full)
-        .min()
-        .map(|(left, node)| DiskWarning::DiskNearlyFull {
-            zone: state.zone_of(&all[node].record).cloned(),
-            node: node.clone(),
-            left_mb: left / 1_000_000,
-        })
+
+    let (free_bytes, label) = nearly_full_disks.chain(full_disks).min()?;
+    Some(DiskWarning::DiskNearlyFull {
+        zone: state.zone_of(&all_nodes[label].record).cloned(),
+        node: label.clone(),
+        left_mb: free_bytes / 1_000_000,
+    })
 }
 
+/// Returns a warning for the node whose disk will be full first, if any will be full soon.
 fn fills_up(nodes: &[&Node]) -> Option<DiskWarning> {
-    let filling = nodes
+    let (time_until_full, label) = nodes
         .iter()
-        .filter(|node| node.volatile.disk_trend.will_be_full_soon());
-    let times =
-        filling.filter_map(|node| Some((node.volatile.disk_trend.full_in()?, &node.record.label)));
-    times.min().map(|(time, node)| DiskWarning::DiskFillsUp {
-        node: node.clone(),
-        hours: time.as_secs() / 3_600,
-        days: time.as_secs() / DAY.as_secs(),
+        .filter(|node| node.volatile.disk_trend.will_be_full_soon())
+        .filter_map(|node| Some((node.volatile.disk_trend.full_in()?, &node.record.label)))
+        .min()?;
+
+    Some(DiskWarning::DiskFillsUp {
+        node: label.clone(),
+        hours: time_until_full.as_secs() / 3_600,
+        days: time_until_full.as_secs() / DAY.as_secs(),
     })
 }
 
@@ -290,6 +302,7 @@ fn copies_missing(state: &KernelState, now: Now) -> Option<DiskWarning> {
     if !full_copies::are_needed(state) {
         return None;
     }
+
     let have = full_copies::complete(state, &state.liveness_verdicts(now)).len();
     let wanted = full_copies::wanted(state);
     (have < wanted).then(|| DiskWarning::FullCopiesMissing {
@@ -299,13 +312,14 @@ fn copies_missing(state: &KernelState, now: Now) -> Option<DiskWarning> {
     })
 }
 
+/// Returns a warning for the node that is furthest above its size budget, beyond the slack.
 fn over_budget(nodes: &[&Node]) -> Option<DiskWarning> {
-    let budgets = nodes
+    let (budget, node) = nodes
         .iter()
-        .filter_map(|node| Some((node.budget()?, &node.record.label)));
-    let over = budgets
-        .filter(|(budget, _)| budget.excess_bytes() > budget.limit_bytes / BUDGET_SLACK_PART);
-    let (budget, node) = over.max_by_key(|(budget, _)| budget.excess_bytes())?;
+        .filter_map(|node| Some((node.budget()?, &node.record.label)))
+        .filter(|(budget, _)| budget.excess_bytes() > budget.limit_bytes / BUDGET_SLACK_DIVISOR)
+        .max_by_key(|(budget, _)| budget.excess_bytes())?;
+
     Some(DiskWarning::OverBudget {
         node: node.clone(),
         used_mib: budget.used_bytes >> 20,

@@ -1,21 +1,25 @@
-//! Data of removed nodes: it is kept for a while, since it may be what is needed.
+//! Decides when the data of removed nodes is erased. It is kept for a while, in case it is needed.
 //!
-//! A validator that was replaced may be the missing survivor of a lost quorum, the evidence of a conflict, or one of
-//! few nodes that hold the older blocks. So removing a node removes its process or container only.
+//! A replaced validator may be the missing survivor of a lost quorum, the evidence of a conflict,
+//! or one of the few nodes that hold the older blocks. Removing a node therefore removes only its
+//! process or container. Two steps follow later:
 //!
 //! | step | condition |
 //! |---|---|
 //! | its key is destroyed, so that it can neither vote nor be stolen | a quorum lives, the epoch in force has finalised a block, and neither a recovery nor a conflict is open |
 //! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or [its disk](super::room) is short of space |
 //!
-//! When a seat is vacant and its successor does not fit, data without a key yields as soon as one running node holds its blocks, also
-//! during a recovery. Data goes for room one node at a time.
+//! When a seat is vacant and its new node does not fit on the disk, data without a key is erased as
+//! soon as one running node holds its blocks, even during a recovery. To free space, the data of
+//! one node is erased at a time.
 //!
-//! An operator may have the data removed before its time, and against the other conditions too. A step that was ordered is finished
-//! whatever has happened since: the call of a paused predecessor cannot be stopped.
+//! An operator may have the data erased early, and may override the other conditions too. A step
+//! that was ordered is finished whatever has happened since, because a previous registry that was
+//! paused may still make its call to the runtime.
 //!
-//! A node holds the blocks of another one when its head is as high, and its oldest block as low, without gaps: one that took over the state
-//! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
+//! A node holds the blocks of another node when its head is as high and its oldest block as low,
+//! without gaps. The oldest block matters because a node that joined by state sync fetches the
+//! older blocks later. A node that may prune the blocks for its size budget does not count.
 
 use axolotl_common::{
     BlockRanges, NodeId, PublicKey,
@@ -24,7 +28,7 @@ use axolotl_common::{
 
 use super::{
     copies::{self, Holder},
-    expiry, full_copies,
+    full_copies,
     retention::Kept,
     room::{self, Pressure},
     serving,
@@ -34,6 +38,7 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::{
+        membership::chain::TrackedChain,
         nodes::{Node, liveness::LivenessVerdicts},
         observe::observed_instances::has_conflict,
         state::KernelState,
@@ -50,7 +55,7 @@ use crate::{
     },
 };
 
-/// Data of a removed node.
+/// The kept data of a removed node, as the planner sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct KeptInstance {
     /// Label under which the node ran.
@@ -61,7 +66,7 @@ pub(crate) struct KeptInstance {
     pub(crate) until: Now,
 }
 
-/// Returns what is to be known of a node whose instance is removed now, while its data stays.
+/// Returns the record to store for a node whose instance is being removed while its data stays.
 pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
     let node = state.nodes.node_run_by(managed);
     let voted = node.is_some_and(|node| state.membership.has_named(&node.record.public_key));
@@ -69,25 +74,28 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
         .map(|node| node.volatile.last_reported_head)
         .unwrap_or_default();
     let beat = node.and_then(|node| node.volatile.last_heartbeat.as_ref());
-    // A node that this process never heard may hold every block, also if it never voted: the last process may have ended
-    // between stopping the node and noting what is left of it.
-    let is_unheard = node.is_some()
+
+    // A node that never reported to this registry process may hold every block, even if it never
+    // voted: the previous process may have exited between stopping the node and recording its data.
+    let is_head_unknown = node.is_some()
         && (voted || beat.is_none())
         && reported <= state.membership.origin().height();
-    let why = state
+    let removal_reason = state
         .fleet
         .managed()
         .get(managed)
-        .and_then(|m| m.record.removal_reason);
+        .and_then(|instance| instance.record.removal_reason);
+
     KeptData {
         node: managed.clone(),
         voted,
-        conflict: why == Some(RemovalReason::Conflict),
-        head: match is_unheard {
-            true => state.head(now),
-            false => reported,
+        conflict: removal_reason == Some(RemovalReason::Conflict),
+        head: if is_head_unknown {
+            state.head(now)
+        } else {
+            reported
         },
-        // Without a report it may hold all of them.
+        // Without a heartbeat, assume that the node holds every block.
         oldest: beat.map(|(_, beat)| beat.oldest_block).unwrap_or_default(),
         removed_ms: wall_ms,
         key_destroyed: false,
@@ -109,6 +117,7 @@ fn living_validators(state: &KernelState, verdicts: &LivenessVerdicts) -> usize 
         verdict
             .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
     };
+
     let members = state
         .membership
         .chain()
@@ -117,53 +126,60 @@ fn living_validators(state: &KernelState, verdicts: &LivenessVerdicts) -> usize 
     members.filter(|member| lives(&member.public_key)).count()
 }
 
-/// Whether the validators that live make no quorum.
+/// Returns whether too few validators are alive to form a quorum.
 fn lacks_quorum(state: &KernelState, verdicts: &LivenessVerdicts) -> bool {
     let chain = state.membership.chain();
     chain.is_some_and(|chain| living_validators(state, verdicts) < chain.validators.quorum())
 }
 
-/// Returns what is open and may need the data of any node.
-fn open_matter(cluster: &Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<KeptFor> {
+/// Returns a reason to keep the data of every removed node: a lost quorum or a running recovery, an
+/// epoch that has not finalised a block yet, or an open conflict.
+fn reason_to_keep_all(cluster: &Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<KeptFor> {
     if cluster.kernel.recovery_in_progress.is_some() || lacks_quorum(&cluster.kernel, verdicts) {
         return Some(KeptFor::OpenRecovery);
     }
+
+    let membership = &cluster.kernel.membership;
     let head = cluster.kernel.head(now);
-    let awaits =
-        |chain: &crate::kernel::membership::chain::TrackedChain| chain.awaits_first_block(head);
-    if head <= cluster.kernel.membership.epoch_first_seen().1
-        || cluster.kernel.membership.chain().is_some_and(awaits)
-    {
+    let (_, head_at_epoch_start) = membership.epoch_first_seen();
+    let awaits_first_block = |chain: &TrackedChain| chain.awaits_first_block(head);
+    if head <= head_at_epoch_start || membership.chain().is_some_and(awaits_first_block) {
         return Some(KeptFor::FirstBlock);
     }
-    conflict(cluster)
+
+    open_conflict(cluster)
 }
 
-/// Returns the conflict that is open, if there is one.
-fn conflict(cluster: &Cluster) -> Option<KeptFor> {
-    let kept = cluster
+/// Returns an open conflict: a removed or current node whose chain contradicts an epoch record.
+fn open_conflict(cluster: &Cluster) -> Option<KeptFor> {
+    let removed_nodes = cluster
         .retention
         .all()
         .values()
-        .filter(|kept| kept.data.conflict);
-    let kept = kept.map(|kept| &kept.data.node);
-    let living = cluster
+        .filter(|kept| kept.data.conflict)
+        .map(|kept| &kept.data.node);
+    let current_nodes = cluster
         .kernel
         .nodes
         .all()
         .keys()
         .filter(|label| has_conflict(&cluster.kernel, label));
-    let node = kept.chain(living).next()?.clone();
+
+    let node = removed_nodes.chain(current_nodes).next()?.clone();
     Some(KeptFor::OpenConflict { node })
 }
 
-/// Returns the running nodes that hold every block of removed data, and will not prune it.
-fn holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a Node> {
-    let (state, restoration) = (&cluster.kernel, &cluster.restoration);
+/// Returns the running nodes that hold every block of a removed node, and will not prune them.
+fn lasting_holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a Node> {
+    let state = &cluster.kernel;
+    let restoration = &cluster.restoration;
+
     // Nobody has to fetch the genesis block.
     let oldest = data.oldest.max(state.membership.origin().first_block());
     let mut blocks = BlockRanges::of(oldest, data.head);
-    // Blocks that are lost, and that a reader has not found here either, will never have a copy.
+
+    // Do not wait for copies of blocks whose loss was accepted, unless a reader has found them in
+    // this data. No node will ever hold them.
     if let Some(found) = restoration.found_in(&data.node) {
         blocks = blocks.without(&restoration.accepted().without(found));
     }
@@ -172,7 +188,7 @@ fn holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a No
     }
 
     let counts = |holder: &&Holder<'_>| {
-        // What a stranger says proves nothing, and it may leave at any time.
+        // The report of an unapproved node proves nothing, and the node may leave at any time.
         let lasts =
             state.may_validate(&holder.node.record) && !full_copies::may_prune(state, holder.node);
         lasts && holder.beat.height >= data.head && !holder.beat.syncing
@@ -182,8 +198,8 @@ fn holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a No
     lasting.holders_of_all(&blocks).copied().collect()
 }
 
-/// Returns why these holders are too few for removed data, if so.
-fn too_few(
+/// Returns a reason to keep a removed node's data, if these holders cannot take its place.
+fn holder_shortage(
     state: &KernelState,
     data: &KeptData,
     holders: &[&Node],
@@ -192,37 +208,35 @@ fn too_few(
     if data.archive && !holders.iter().any(|node| node.record.is_archive_node) {
         return Some(KeptFor::LastArchive);
     }
+
     let have = holders.len();
     let is_few =
         data.head > state.membership.origin().height() && have < needed && !mutant!(HistoryErased);
     is_few.then_some(KeptFor::FewCopies { have, needed })
 }
 
-/// Returns why too few healthy nodes hold the blocks of removed data, if so.
+/// Returns a reason to keep a removed node's data, if too few healthy nodes hold its blocks.
 fn few_copies(
     cluster: &Cluster,
     data: &KeptData,
     verdicts: &LivenessVerdicts,
     now: Now,
 ) -> Option<KeptFor> {
-    let mut holders = holders_of(cluster, data, now);
+    let mut holders = lasting_holders_of(cluster, data, now);
     holders.retain(|node| {
         let verdict = verdicts.get(&node.record.label);
         verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
     });
-    too_few(
-        &cluster.kernel,
-        data,
-        &holders,
-        serving::copies_needed(&cluster.kernel),
-    )
+
+    let needed = serving::copies_needed(&cluster.kernel);
+    holder_shortage(&cluster.kernel, data, &holders, needed)
 }
 
-/// Returns the data that goes before its time, because its disk needs the space.
-fn yielding<'a>(
+/// Returns the removed node whose data is erased early, because its disk needs the space.
+fn next_to_evict<'a>(
     cluster: &'a Cluster,
     verdicts: &LivenessVerdicts,
-    open: Option<&KeptFor>,
+    keep_all: Option<&KeptFor>,
     now: Now,
 ) -> Option<&'a NodeId> {
     let state = &cluster.kernel;
@@ -230,25 +244,37 @@ fn yielding<'a>(
         .membership
         .chain()
         .map_or(0, |chain| chain.validators.len());
-    // A recovery hides a conflict behind it.
-    let is_urgent = living_validators(state, verdicts) < seats && conflict(cluster).is_none();
+
+    // Check for a conflict separately: during a recovery, `keep_all` names only the recovery.
+    let is_urgent = living_validators(state, verdicts) < seats && open_conflict(cluster).is_none();
+
+    // Data that nothing needs is erased first, and among equals the data that was removed earliest.
     let rank = |kept: &'a Kept| {
         let data = &kept.data;
         let pressure = room::pressure(cluster, data, now);
         if pressure == Pressure::None || now < kept.retry_at {
             return None;
         }
-        let is_free = open.is_none() && few_copies(cluster, data, verdicts, now).is_none();
-        // Data with a key may be the survivor that a recovery needs.
-        let is_spare = is_urgent
+
+        let is_unneeded = keep_all.is_none() && few_copies(cluster, data, verdicts, now).is_none();
+
+        // Data with a validator's key may be the survivor that a recovery needs.
+        let may_be_needed_survivor = data.voted && !data.key_destroyed && keep_all.is_some();
+        let must_make_room = is_urgent
             && pressure == Pressure::NoRoom
-            && (data.key_destroyed || !data.voted || open.is_none())
-            && (too_few(state, data, &holders_of(cluster, data, now), 1).is_none()
+            && !may_be_needed_survivor
+            && (holder_shortage(state, data, &lasting_holders_of(cluster, data, now), 1).is_none()
                 || mutant!(LastCopyYields));
-        (is_free || is_spare).then_some((!is_free, data.removed_ms, &data.node))
+
+        (is_unneeded || must_make_room).then_some((!is_unneeded, data.removed_ms, &data.node))
     };
-    let first = cluster.retention.all().values().filter_map(rank).min();
-    first.map(|(.., node)| node)
+    cluster
+        .retention
+        .all()
+        .values()
+        .filter_map(rank)
+        .min()
+        .map(|(.., node)| node)
 }
 
 /// Returns the data that is kept, with the next step where one is due.
@@ -260,19 +286,21 @@ pub(crate) fn kept_places(
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
-    let open = open_matter(cluster, verdicts, now);
-    let open = open.filter(|_| !mutant!(KeptInVain));
-    let yielding = yielding(cluster, verdicts, open.as_ref(), now);
-    let place = |kept: &Kept| {
+
+    let keep_all = reason_to_keep_all(cluster, verdicts, now).filter(|_| !mutant!(KeptInVain));
+    let evicted_node = next_to_evict(cluster, verdicts, keep_all.as_ref(), now);
+
+    let with_due_step = |kept: &Kept| {
         let data = &kept.data;
         let has_expired = now >= kept.until
-            && open.is_none()
+            && keep_all.is_none()
             && few_copies(cluster, data, verdicts, now).is_none();
+
         let step = if now < kept.retry_at {
             None
-        } else if data.is_doomed() || has_expired || yielding == Some(&data.node) {
+        } else if data.is_doomed() || has_expired || evicted_node == Some(&data.node) {
             Some(KeptStep::Erase)
-        } else if data.voted && !data.key_destroyed && open.is_none() {
+        } else if data.voted && !data.key_destroyed && keep_all.is_none() {
             Some(KeptStep::DestroyKey)
         } else {
             data.ordered
@@ -283,14 +311,20 @@ pub(crate) fn kept_places(
             until: kept.until.max(kept.retry_at),
         }
     };
-    cluster.retention.all().values().map(place).collect()
+    cluster
+        .retention
+        .all()
+        .values()
+        .map(with_due_step)
+        .collect()
 }
 
-/// Whether a step is still due: earlier actions of the plan may have taken a while.
+/// Returns whether a step is still due: earlier actions of the plan may have taken a while.
 pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now) -> bool {
-    let places = kept_places(cluster, &cluster.kernel.liveness_verdicts(now), now);
-    let mut places = places.iter();
-    places.any(|place| place.label == *label && place.step == Some(step))
+    let verdicts = cluster.kernel.liveness_verdicts(now);
+    kept_places(cluster, &verdicts, now)
+        .iter()
+        .any(|kept| kept.label == *label && kept.step == Some(step))
 }
 
 /// Returns the data that is kept, as `/status` shows it.
@@ -298,24 +332,27 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStat
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
+
     let verdicts = cluster.kernel.liveness_verdicts(now);
-    let open = open_matter(cluster, &verdicts, now);
+    let keep_all = reason_to_keep_all(cluster, &verdicts, now);
+
     let shown = |kept: &Kept| {
         let data = &kept.data;
         let lifetime = data.lifetime(cluster.kernel.rules.replaced_validator_data_ttl);
-        let held_by = open.clone();
-        let held_by = held_by.or_else(|| few_copies(cluster, data, &verdicts, now));
-        let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
+        let retention_reason = keep_all
+            .clone()
+            .or_else(|| few_copies(cluster, data, &verdicts, now))
+            .filter(|_| data.ordered != Some(KeptStep::Erase));
         RemovedNodeDataStatus {
             node: data.node.clone(),
             retained_until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
-            retention_reason: held_by.as_ref().map(Into::into),
+            retention_reason: retention_reason.as_ref().map(Into::into),
         }
     };
     cluster.retention.all().values().map(shown).collect()
 }
 
-/// Returns the data of a removed node as an operator releases it.
+/// Returns the record of a removed node's data, marked as released by an operator.
 ///
 /// # Errors
 /// When nothing is kept of the node, or the data is needed and `force` is not set.
@@ -328,18 +365,22 @@ pub(crate) fn release(
     let Some(kept) = cluster.retention.all().get(node) else {
         return Err(CallRefusal::NothingKept { node: node.clone() }.into());
     };
-    let of_this = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: n } if n == node);
+
+    // A node's own conflict does not keep the operator from releasing its data.
+    let is_own_conflict = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: conflicting } if conflicting == node);
     let verdicts = cluster.kernel.liveness_verdicts(now);
-    let open = open_matter(cluster, &verdicts, now);
-    let open = open.filter(|why| !of_this(why));
-    let why = open.or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
+    let why = reason_to_keep_all(cluster, &verdicts, now)
+        .filter(|why| !is_own_conflict(why))
+        .or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
     if let Some(why) = why.filter(|_| !force) {
         let node = node.clone();
         return Err(CallRefusal::DataNeeded { node, why }.into());
     }
-    let release = match force || kept.data.conflict {
-        true => Release::Forced,
-        false => Release::Time,
+
+    let release = if force || kept.data.conflict {
+        Release::Forced
+    } else {
+        Release::Time
     };
     Ok(KeptData {
         release,
@@ -367,9 +408,10 @@ pub(crate) fn dispose(
     step: KeptStep,
     out: &mut EffectCollector,
 ) -> Option<RuntimeCommand> {
-    if !expiry::is_due(cluster, &label, step, out.input_time.now) {
+    if !is_due(cluster, &label, step, out.input_time.now) {
         return None;
     }
+
     cluster.retention.order(&label, Some(step), out);
     Some(match step {
         KeptStep::DestroyKey => RuntimeCommand::DestroyKey(label),
@@ -377,7 +419,8 @@ pub(crate) fn dispose(
     })
 }
 
-/// Keeps the data of an instance that the runtime has removed. A repeated removal must not undo what was decided about it.
+/// Keeps the data of an instance that the runtime has removed. Data that is already kept stays as
+/// it is, so that a repeated removal does not undo what was decided about it.
 pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut EffectCollector) {
     if !cluster.retention.all().contains_key(label)
         && cluster.kernel.fleet.managed().contains_key(label)

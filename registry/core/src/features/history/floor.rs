@@ -11,7 +11,8 @@
 //! | `recover --accept-lost-history` | the blocks are not missed, and the nodes that are down no longer count |
 //! | a restore | the blocks that its plan lacks are not missed |
 //!
-//! The store has depths and not heights, so a floor that rises with the head costs no writes.
+//! The store holds *depths* (numbers of blocks below the head) instead of heights, so a floor that
+//! rises with the head costs no writes.
 
 use axolotl_common::{
     Height, PublicKey,
@@ -34,18 +35,18 @@ use crate::{
     },
 };
 
-/// A depth is stored again when it is off by this part, or by [`MIN_TOLERANCE`] blocks if that is
-/// more. Heartbeats show it only roughly, and on a chain that is shorter than `HISTORY_BLOCKS` it
-/// seems to grow with every block.
-const TOLERANCE_PART: u64 = 16;
-const MIN_TOLERANCE: u64 = 256;
+/// A depth is stored again when it is off by more than the depth divided by this number, and by
+/// more than [`MIN_TOLERANCE_BLOCKS`]. Heartbeats show the depth only roughly, and on a chain
+/// that is shorter than `HISTORY_BLOCKS` the depth seems to grow with every block.
+const TOLERANCE_DIVISOR: u64 = 16;
+const MIN_TOLERANCE_BLOCKS: u64 = 256;
 
-/// Returns the depth that a node keeps for certain, if `stored` is on record for it.
-fn assured(stored: Depth) -> Depth {
+/// Returns the depth that a node keeps for certain: its stored depth less the tolerance.
+fn assured_depth(stored: Depth) -> Depth {
     match stored {
         Depth::All => Depth::All,
         Depth::Blocks(blocks) => {
-            let tolerance = (blocks / TOLERANCE_PART).max(MIN_TOLERANCE);
+            let tolerance = (blocks / TOLERANCE_DIVISOR).max(MIN_TOLERANCE_BLOCKS);
             Depth::Blocks(blocks.saturating_sub(tolerance))
         }
     }
@@ -79,8 +80,8 @@ fn depth_after(state: &KernelState, beat: &Heartbeat, stored: Option<Depth>) -> 
 
     // A floor at the first block shows only that the chain is still shorter than the setting.
     let shows_setting = lowest > state.membership.origin().first_block();
-    let has_grown = assured(reported) > stored;
-    let has_shrunk = shows_setting && reported < assured(stored);
+    let has_grown = assured_depth(reported) > stored;
+    let has_shrunk = shows_setting && reported < assured_depth(stored);
     if has_grown || has_shrunk {
         reported
     } else {
@@ -88,8 +89,8 @@ fn depth_after(state: &KernelState, beat: &Heartbeat, stored: Option<Depth>) -> 
     }
 }
 
-/// Whether a node will never report again under this key, although no operator has released it from
-/// the floor.
+/// Returns whether a node will never report again under this key, although no operator has released
+/// it from the floor.
 fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
     state.nodes.by_key(key).is_none_or(|node| {
         let record = &node.record;
@@ -99,7 +100,7 @@ fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
     })
 }
 
-/// See the [module](self).
+/// The stored depths that determine the lowest block to keep. See the [module](self).
 #[derive(Clone, Debug)]
 pub(crate) struct Floor {
     stored: StoredFloor,
@@ -131,7 +132,7 @@ impl Floor {
 
     /// Returns the floor, without regard to an accepted loss; `None` until a node has reported.
     pub(crate) fn of_chain(&self, first: Height) -> Option<HistoryFloor> {
-        let history_blocks = match assured(*self.stored.depths.values().max()?) {
+        let history_blocks = match assured_depth(*self.stored.depths.values().max()?) {
             Depth::All => None,
             Depth::Blocks(blocks) => Some(blocks),
         };
@@ -172,16 +173,20 @@ impl Floor {
         let stored_depth = self.depth_of(key);
         let depth = depth_after(state, beat, stored_depth);
 
-        // This node succeeds those that are gone and kept no more. They could never report a lower
-        // setting.
-        let is_succeeded =
-            |other: &PublicKey, theirs: Depth| assured(theirs) <= depth && is_gone(state, other);
+        // This node takes the place of the nodes that are gone and kept no more blocks than it
+        // does. Their depths would otherwise stay forever: they cannot report a lower setting.
+        let is_replaced = |other: &PublicKey, other_depth: Depth| {
+            assured_depth(other_depth) <= depth && is_gone(state, other)
+        };
 
         // Most heartbeats change nothing, and `change` would copy every depth to find that out.
         let is_depth_unchanged = stored_depth == Some(depth);
-        let mut listed = self.stored.depths.iter();
-        let succeeds_a_node = listed.any(|(other, theirs)| is_succeeded(other, *theirs));
-        if is_depth_unchanged && !succeeds_a_node {
+        let replaces_a_node = self
+            .stored
+            .depths
+            .iter()
+            .any(|(other, other_depth)| is_replaced(other, *other_depth));
+        if is_depth_unchanged && !replaces_a_node {
             return;
         }
 
@@ -189,12 +194,12 @@ impl Floor {
             stored.depths.insert(*key, depth);
             stored
                 .depths
-                .retain(|other, theirs| !is_succeeded(other, *theirs));
+                .retain(|other, other_depth| !is_replaced(other, *other_depth));
         });
     }
 
-    /// Stops counting these nodes, as an operator has decided. One that reports again counts again,
-    /// unless it was removed.
+    /// Stops counting these nodes, as an operator has decided. A node that reports again counts
+    /// again, unless it was removed.
     pub(crate) fn release(
         &mut self,
         is_released: impl Fn(&PublicKey) -> bool,
@@ -205,6 +210,7 @@ impl Floor {
         });
     }
 
+    /// Applies a change to the floor, and stores the result if it differs.
     fn change(&mut self, out: &mut EffectCollector, change: impl FnOnce(&mut StoredFloor)) {
         let mut next = self.stored.clone();
         change(&mut next);

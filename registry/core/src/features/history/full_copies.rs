@@ -6,7 +6,8 @@
 //! | promised | it reports that its own disk says so | it backfills, and never prunes again |
 //! | complete | it is also healthy, undamaged, and holds every block up to its head | it counts for permits |
 //!
-//! Safety rests on the promises alone. A registry with an old store may designate too many nodes, and can release none.
+//! A *permit* is the directive that lets a node prune. Its safety rests on the promises alone: a
+//! registry with an old store may designate too many nodes, but cannot release any from a promise.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -29,12 +30,15 @@ use crate::{
     types::{effect::ClockReadings, instance::InstanceOrigin},
 };
 
-/// A full copy that is silent for this long gets a successor. A designation is permanent, so a restart must not cause one.
+/// Another node is designated when a full copy has been silent for this long. A designation is
+/// permanent, so a mere restart must not cause one.
 const ABSENCE_TIMEOUT: Duration = Duration::from_secs(600);
-/// A new full copy needs room for the data of the largest one, and this part more.
-const MARGIN_PART: u64 = 4;
+/// A new full copy needs room for the data of the largest full copy, plus that size divided by this
+/// number.
+const SPACE_MARGIN_DIVISOR: u64 = 4;
 
-/// Returns how many full copies there must be. By default a quorum: every loss that the chain recovers from leaves one.
+/// Returns how many full copies there must be. The default is a quorum, so that one is left after
+/// any loss from which the chain can recover.
 pub(crate) fn wanted(state: &KernelState) -> usize {
     let quorum = state
         .membership
@@ -48,22 +52,23 @@ pub(crate) fn wanted(state: &KernelState) -> usize {
     wanted.max(serving::copies_needed(state))
 }
 
-/// Whether any node is near its size budget. Until then nobody is designated, and an operator can still add nodes with large disks.
+/// Returns whether any trusted node is near its size budget. Until then no node is designated, so
+/// an operator can still add nodes with large disks.
 pub(crate) fn are_needed(state: &KernelState) -> bool {
-    let mut nodes = state.nodes.all().values();
-    nodes.any(|node| {
+    state.nodes.all().values().any(|node| {
         node.budget()
             .is_some_and(|budget| budget.is_nearly_used_up())
             && state.is_trusted(&node.record)
     })
 }
 
-/// Whether the blocks that a node holds may go at any time, so that it is no copy to rely on.
+/// Returns whether a node may prune its blocks at any time, so that they cannot be relied on.
 pub(crate) fn may_prune(state: &KernelState, node: &Node) -> bool {
     node.budget().is_some() && are_needed(state)
 }
 
-/// Whether a node is trusted and expected to stay. The registry removes its own nodes without a seat when it has no use for them.
+/// Returns whether a node is trusted and expected to stay. A node that the registry created stays
+/// only with a seat, because the registry removes the others when it has no use for them.
 pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
     let record = &node.record;
     let managed = state
@@ -72,17 +77,23 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
         .map(|managed| &managed.record);
     let is_removable =
         managed.is_some_and(|managed| managed.created_by == InstanceOrigin::Registry);
-    let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
-    let is_able = |beat: &Heartbeat| {
-        beat.block_retention.is_some()
-            && beat.unfit_reason.is_none()
-            && !beat.is_data_directory_lost
+
+    let heartbeat = node
+        .volatile
+        .last_heartbeat
+        .as_ref()
+        .map(|(_, heartbeat)| heartbeat);
+    let can_keep_blocks = |heartbeat: &Heartbeat| {
+        heartbeat.block_retention.is_some()
+            && heartbeat.unfit_reason.is_none()
+            && !heartbeat.is_data_directory_lost
     };
+
     state.may_validate(record)
         && record.requested_departure.is_none()
         && record.superseded_by.is_none()
         && (state.membership.has_or_gets_seat(&record.public_key) || !is_removable)
-        && beat.is_none_or(is_able)
+        && heartbeat.is_none_or(can_keep_blocks)
 }
 
 fn is_designated(node: &Node) -> bool {
@@ -92,47 +103,52 @@ fn is_designated(node: &Node) -> bool {
             .is_some_and(|history| history.keeps_every_block)
 }
 
-fn is_in(verdicts: &LivenessVerdicts, node: &Node, state: NodeState) -> bool {
+fn is_in_state(verdicts: &LivenessVerdicts, node: &Node, state: NodeState) -> bool {
     let verdict = verdicts.get(&node.record.label);
     verdict.is_some_and(|verdict| verdict.state == state)
 }
 
-/// Whether a trusted node reports that it holds the first block.
+/// Returns whether a trusted node reports that it holds the first block.
 pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     let origin = state.membership.origin();
     state.nodes.all().values().any(|node| {
-        let beat = node.volatile.last_heartbeat.as_ref();
-        let holds = beat.is_some_and(|(_, beat)| {
-            origin.is_history_complete(beat.oldest_block) && beat.height > origin.height()
+        let heartbeat = node.volatile.last_heartbeat.as_ref();
+        let holds = heartbeat.is_some_and(|(_, heartbeat)| {
+            origin.is_history_complete(heartbeat.oldest_block) && heartbeat.height > origin.height()
         });
         holds && state.is_trusted(&node.record)
     })
 }
 
-/// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
-fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> bool {
-    // An archive's size includes old states, so it is a bound only for a node that has to backfill.
+/// Returns whether a node's disk can hold every block, judging by the largest full copy. An unknown
+/// size does not rule a node out.
+fn has_room(state: &KernelState, node: &Node, heartbeat: &Heartbeat, now: Now) -> bool {
+    // The size of an archive node includes old states, so it serves as a bound only for a node that
+    // has to backfill.
     let backfills = !state
         .membership
         .origin()
-        .is_history_complete(beat.oldest_block);
+        .is_history_complete(heartbeat.oldest_block);
     let is_comparable = |copy: &&Node| {
         (!copy.record.is_archive_node || backfills) && state.is_trusted(&copy.record)
     };
     let copies = state.nodes.all().values().filter(is_comparable);
     let largest = copies.map(Node::full_copy_bytes).max().unwrap_or(0);
-    let needed = largest.saturating_add(largest / MARGIN_PART);
-    match beat.resources {
-        _ if needed == 0 => true,
-        // Some file systems report no size at all.
-        Some(found) => {
-            found.disk_total_bytes == 0
-                || found
-                    .disk_free_bytes
-                    .saturating_add(found.data_directory_bytes)
-                    > needed
+    let needed = largest.saturating_add(largest / SPACE_MARGIN_DIVISOR);
+    if needed == 0 {
+        return true;
+    }
+
+    match heartbeat.resources {
+        Some(resources) => {
+            // Some file systems report no size at all.
+            let is_size_unknown = resources.disk_total_bytes == 0;
+            let usable_bytes = resources
+                .disk_free_bytes
+                .saturating_add(resources.data_directory_bytes);
+            is_size_unknown || usable_bytes > needed
         }
-        // The first heartbeats of a process have no sizes yet.
+        // The first heartbeats of a process have no sizes yet, so wait a while for them.
         None => {
             let since = node.volatile.caught_up_since;
             since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after)
@@ -147,43 +163,55 @@ pub(crate) fn next_designee(
     at: ClockReadings,
 ) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
-    // Each may yet report a promise that this store does not know.
-    if staying().any(|node| is_in(verdicts, node, NodeState::Starting)) {
+
+    // Wait for nodes that are starting: they may report a promise that this store does not know.
+    if staying().any(|node| is_in_state(verdicts, node, NodeState::Starting)) {
         return None;
     }
+
     let is_present = |node: &&Node| {
         let silent =
             Duration::from_millis(at.wall_ms.saturating_sub(node.volatile.last_seen_wall_ms));
         let key = &node.record.public_key;
         let is_replaced =
             state.membership.has_named(key) && !state.membership.has_or_gets_seat(key);
-        let is_down =
-            is_in(verdicts, node, NodeState::Failed) || is_in(verdicts, node, NodeState::Stopped);
+        let is_down = is_in_state(verdicts, node, NodeState::Failed)
+            || is_in_state(verdicts, node, NodeState::Stopped);
         silent.min(at.now) < ABSENCE_TIMEOUT && !(is_replaced && is_down)
     };
-    let designated = staying()
+    let zones_of_copies: Vec<_> = staying()
         .filter(|node| is_designated(node))
-        .filter(is_present);
-    let zones: Vec<_> = designated.map(|node| state.zone_of(&node.record)).collect();
-    if zones.len() >= wanted(state) {
+        .filter(is_present)
+        .map(|node| state.zone_of(&node.record))
+        .collect();
+    if zones_of_copies.len() >= wanted(state) {
         return None;
     }
+
+    // Prefer, in this order: no size budget, a zone with few full copies, a large disk, a low
+    // oldest block, and a low node number.
     let rank = |node: &Node| {
-        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
-        let has_budget = beat.block_retention?.data_size_budget.is_some();
+        let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
+        let has_budget = heartbeat.block_retention?.data_size_budget.is_some();
         let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
         let is_eligible = !is_designated(node)
-            && is_in(verdicts, node, NodeState::Healthy)
+            && is_in_state(verdicts, node, NodeState::Healthy)
             && (has_seat || !has_budget)
-            && has_room(state, node, beat, at.now);
+            && has_room(state, node, heartbeat, at.now);
+
         let zone = state.zone_of(&node.record);
-        let in_zone = zones.iter().filter(|other| **other == zone).count();
-        let gib = beat.resources.map(|found| found.disk_total_bytes >> 30);
+        let copies_in_zone = zones_of_copies
+            .iter()
+            .filter(|other| **other == zone)
+            .count();
+        let disk_gib = heartbeat
+            .resources
+            .map(|resources| resources.disk_total_bytes >> 30);
         is_eligible.then_some((
             has_budget,
-            in_zone,
-            Reverse(gib),
-            beat.oldest_block,
+            copies_in_zone,
+            Reverse(disk_gib),
+            heartbeat.oldest_block,
             node.record.node_number,
         ))
     };
@@ -201,20 +229,25 @@ pub(crate) fn complete<'a>(
         .chain()
         .map(|chain| chain.validators.epoch());
     let promised = |node: &'a Node| {
-        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
-        let history = beat.block_retention?;
+        let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
+        let history = heartbeat.block_retention?;
         let is_promised = history.keeps_every_block
             || (node.record.keeps_all_blocks && mutant!(PromiseNotAwaited));
         let counts = is_promised
             && !history.has_damaged_blocks
             // After a forced recovery, a node of an earlier epoch may hold other blocks.
-            && Some(beat.epoch) >= epoch
-            && is_in(verdicts, node, NodeState::Healthy)
+            && Some(heartbeat.epoch) >= epoch
+            && is_in_state(verdicts, node, NodeState::Healthy)
             && stays(state, node);
 
-        // The permit ends at the head of the lowest copy, so one that is behind counts too.
-        let above_head = BlockRanges::of(beat.height.next(), HEAD);
-        counts.then(|| ((node, beat.height), claimed(state, beat).union(&above_head)))
+        // The permit ends at the head of the lowest copy, so a copy that is behind counts too.
+        let above_head = BlockRanges::of(heartbeat.height.next(), HEAD);
+        counts.then(|| {
+            (
+                (node, heartbeat.height),
+                claimed(state, heartbeat).union(&above_head),
+            )
+        })
     };
     let promised: BlockCopies<_> = state.nodes.all().values().filter_map(promised).collect();
 
@@ -228,7 +261,8 @@ pub(crate) fn complete<'a>(
     copies
 }
 
-/// Returns the permit to prune the blocks that enough full copies hold; `None` while there are too few.
+/// Returns the permit to prune the blocks that enough full copies hold, or `None` while there are
+/// too few full copies.
 pub(crate) fn permit(
     state: &KernelState,
     verdicts: &LivenessVerdicts,
@@ -236,12 +270,16 @@ pub(crate) fn permit(
 ) -> Option<Directive> {
     let complete = complete(state, verdicts);
     let copies = complete.get(..wanted(state))?;
-    let (_, held) = match mutant!(LaggingCopyCounts) {
-        true => copies.first()?,
-        false => copies.last()?,
+
+    // The copies are sorted by their heads, so the last one has the lowest.
+    let (_, held_up_to) = if mutant!(LaggingCopyCounts) {
+        copies.first()?
+    } else {
+        copies.last()?
     };
+
     Some(Directive::Prune {
-        below: state.head(now).min(*held),
+        below: state.head(now).min(*held_up_to),
         full_copy_holders: copies
             .iter()
             .map(|(node, _)| node.record.public_key)

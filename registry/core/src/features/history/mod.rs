@@ -1,7 +1,14 @@
-//! History and retention: which blocks should exist (`floor`), who holds each (`copies`,
-//! [`warnings`]), how lost ones return (`restoration`), who keeps every block (`full_copies`), who
-//! must run on for others (`serving`, `handover`), the data of removed nodes ([`retention`],
-//! `expiry`, `room`), and disk space (`disks`, `volumes`).
+//! The chain's old blocks, and the disks that hold them.
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `floor` | which blocks should exist |
+//! | `copies`, [`warnings`] | which nodes hold each block |
+//! | `restoration` | how missing blocks are brought back |
+//! | `full_copies` | which nodes keep every block |
+//! | `serving`, `handover` | which nodes must keep running because others need their data |
+//! | [`retention`], `expiry`, `room` | the data of removed nodes |
+//! | `disks`, `volumes` | disk space |
 
 pub(crate) mod copies;
 pub(crate) mod disks;
@@ -31,12 +38,16 @@ use crate::{
     },
 };
 
-/// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
+/// The number of heartbeat intervals between two directives about a node's blocks. Each directive
+/// costs a signature and an fsync.
 const HEARTBEATS_PER_DIRECTIVE: u32 = 2;
-/// The size of a full copy is stored again when it has changed by this part, which is less than a successor's margin.
-const SIZE_STEP_PART: u64 = 16;
+/// The size of a full copy is stored again once it has changed by the stored size divided by this
+/// number. That step is smaller than the margin of space that a new full copy must have.
+const SIZE_STEP_DIVISOR: u64 = 16;
 
-/// Acts on the heartbeat that a node has just sent. `offers` are those of the readers of stored history.
+/// Acts on the heartbeat that a node has just sent: designates missing full copies, and directs the
+/// node to keep or prune its blocks. `offers` come from the readers, which serve old blocks from
+/// the data of stopped nodes or from the archive.
 pub(crate) fn review(
     state: &mut KernelState,
     recovery: &Recovery,
@@ -47,7 +58,8 @@ pub(crate) fn review(
     let Some(label) = state.nodes.labels().get(key).cloned() else {
         return;
     };
-    remember(state, &label, out);
+    update_node_record(state, &label, out);
+
     let now = out.input_time.now;
     if !full_copies::are_needed(state)
         || state.recovery_in_progress.is_some()
@@ -58,13 +70,14 @@ pub(crate) fn review(
         return;
     }
     let verdicts = state.liveness_verdicts(now);
+
     // Without a source of the first block, no full copy could ever become complete.
-    let first = state.membership.origin().first_block();
-    let mut offered = offers
-        .iter()
-        .filter_map(|offer| offer.offered_blocks.as_ref());
-    let has_source =
-        full_copies::is_first_block_held(state) || offered.any(|holds| holds.contains(first));
+    let first_block = state.membership.origin().first_block();
+    let has_source = full_copies::is_first_block_held(state)
+        || offers
+            .iter()
+            .filter_map(|offer| offer.offered_blocks.as_ref())
+            .any(|blocks| blocks.contains(first_block));
     while has_source
         && let Some(node) = full_copies::next_designee(state, &verdicts, out.input_time)
     {
@@ -75,42 +88,48 @@ pub(crate) fn review(
         state.nodes.put(record, out);
         out.event(&ClusterEvent::Disk(DiskEvent::FullCopyDesignated { node }));
     }
+
+    // A node that has already promised to keep every block needs no directive.
     let node = &state.nodes.all()[&label];
     let Some(history) = node.history().filter(|history| !history.keeps_every_block) else {
         return;
     };
-    let order = match history.data_size_budget {
+    let directive = match history.data_size_budget {
         _ if node.record.keeps_all_blocks => Some(Directive::KeepHistory),
         Some(budget) if budget.excess_bytes() > 0 => full_copies::permit(state, &verdicts, now),
         _ => None,
     };
-    if let Some(order) = order {
+    if let Some(directive) = directive {
         let interval = state.rules.timings.heartbeat_interval * HEARTBEATS_PER_DIRECTIVE;
         state
             .nodes
-            .queue_history_directive(&label, order, interval, out);
+            .queue_history_directive(&label, directive, interval, out);
     }
 }
 
-/// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
-/// of its disk.
-fn remember(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) {
+/// Stores what the registry should still know about a trusted node after a restart: the node's
+/// promise to keep every block, its size as a full copy, and the growth of its disk usage.
+fn update_node_record(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
     let is_new_promise = !stored.keeps_all_blocks
         && node
             .history()
             .is_some_and(|history| history.keeps_every_block);
+
     let growth = node.volatile.disk_trend.growth();
-    let new_growth = growth.filter(|growth| {
+    let is_new_growth = growth.is_some_and(|growth| {
         stored
             .disk_growth
             .is_none_or(|old| growth.differs_from(old))
     });
+
     let full_copy_bytes = node.full_copy_bytes();
     let is_new_size = full_copy_bytes.abs_diff(stored.full_history_data_bytes)
-        > stored.full_history_data_bytes / SIZE_STEP_PART;
-    if (is_new_promise || is_new_size || new_growth.is_some()) && state.is_trusted(stored) {
+        > stored.full_history_data_bytes / SIZE_STEP_DIVISOR;
+
+    let has_changed = is_new_promise || is_new_size || is_new_growth;
+    if has_changed && state.is_trusted(stored) {
         let record = NodeRecord {
             keeps_all_blocks: stored.keeps_all_blocks || is_new_promise,
             full_history_data_bytes: full_copy_bytes,
@@ -121,7 +140,8 @@ fn remember(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) 
     }
 }
 
-/// Whether a node must keep running, because others still fetch its blocks or its pending transactions.
+/// Returns whether a node must keep running, because others still fetch its blocks or its pending
+/// transactions.
 pub(crate) fn is_needed(state: &KernelState, label: &NodeId, verdicts: &LivenessVerdicts) -> bool {
     serving::serves_history(state, label, verdicts) || handover::serves_pool(state, label, verdicts)
 }

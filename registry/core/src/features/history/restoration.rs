@@ -1,7 +1,10 @@
-//! Brings back the blocks that no running node holds, from the data of stopped nodes and from the archive.
+//! Brings back the blocks that no running node holds, from the data of stopped nodes and from the
+//! archive.
 //!
-//! The runtime starts a *reader* beside such data, and the archiver is one. Readers offer their blocks, heartbeats are answered with
-//! the offers, and the nodes backfill. The registry only relays: nodes verify every block, so a wrong offer costs nothing but time.
+//! A *reader* is a process that serves such blocks. The runtime starts one on a stopped node's
+//! data, and the archiver acts as one for the archive. Readers offer their blocks, the registry
+//! answers heartbeats with the offers, and the nodes backfill. The registry only relays: nodes
+//! verify every block, so a wrong offer costs nothing but time.
 
 use std::{
     collections::BTreeMap,
@@ -30,41 +33,51 @@ use crate::{
     },
 };
 
-/// Readers that the runtime runs at a time: one serves, while the next is probed or stands by.
-const MANAGED_READERS: usize = 2;
-/// Most offers that are held.
+/// How many readers the runtime runs at a time: one serves, while the next is probed or stands by.
+const MAX_MANAGED_READERS: usize = 2;
+/// The largest number of offers that the registry holds.
 const MAX_OFFERS: usize = 16;
-/// Most ranges of an offer.
+/// The largest number of block ranges in an offer.
 const MAX_OFFER_RANGES: usize = 64;
 /// An offer ends when its reader has not repeated it for this long.
 const OFFER_TTL: Duration = Duration::from_secs(10);
-/// Data counts as unreadable when its reader has made no offer in this time, and is tried again after [`UNREADABLE_TTL`].
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Data counts as unreadable when its reader has made no offer in this time.
+const READER_START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Unreadable data is tried again after this time.
 const UNREADABLE_TTL: Duration = Duration::from_secs(120);
 /// A backfill that has added no block for this long has stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What is known of the data of a node that does not run.
 #[derive(Clone, Debug, Default)]
-struct Disk {
-    /// What its reader last found there.
-    holds: Option<BlockRanges>,
-    /// Since when a reader is wanted and has made no offer.
-    awaited: Option<Now>,
+struct IdleDisk {
+    /// The blocks that a reader last found in the data.
+    found_blocks: Option<BlockRanges>,
+    /// While a reader is wanted: the time since which it has made no offer.
+    offer_awaited_since: Option<Now>,
     /// When the last reader failed, and why.
-    failed: Option<(Now, Notice)>,
+    last_failure: Option<(Now, Notice)>,
 }
 
-/// See the [module](self).
+impl IdleDisk {
+    /// Records that the reader has failed, and stops waiting for its offer.
+    fn record_failure(&mut self, fault: Notice, now: Now) {
+        self.offer_awaited_since = None;
+        self.last_failure = Some((now, fault));
+    }
+}
+
+/// The readers' offers, the progress of backfills, and the accepted loss. See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restoration {
     accepted: AcceptedLoss,
+    /// The last offer of each reader, and when it arrived.
     offers: BTreeMap<ProcessId, (Now, OldBlocksOffer)>,
-    disks: BTreeMap<NodeId, Disk>,
-    /// For each node that lacks old blocks: how many, and when that last fell.
+    disks: BTreeMap<NodeId, IdleDisk>,
+    /// For each node that lacks old blocks: how many it lacks, and when that number last fell.
     backfills: BTreeMap<PublicKey, (u64, Now)>,
     /// When a reader last offered blocks that it had not offered before, or was busy reading.
-    last_news: Now,
+    last_new_offer_at: Now,
 }
 
 impl Restoration {
@@ -75,69 +88,85 @@ impl Restoration {
         }
     }
 
-    /// Returns the blocks whose loss is no condition.
+    /// Returns the blocks whose loss was accepted, and so raises no health condition.
     pub(crate) fn accepted(&self) -> &BlockRanges {
         &self.accepted.blocks
     }
 
     /// Returns the blocks that a reader has found in the data of a node.
     pub(crate) fn found_in(&self, node: &NodeId) -> Option<&BlockRanges> {
-        self.disks.get(node)?.holds.as_ref()
+        self.disks.get(node)?.found_blocks.as_ref()
     }
 
     /// Returns the current offers.
     pub(crate) fn offers(&self, now: Now) -> impl Iterator<Item = &OldBlocksOffer> {
-        let current = self
-            .offers
+        self.offers
             .values()
-            .filter(move |(at, _)| now < *at + OFFER_TTL);
-        current.map(|(_, offer)| offer)
+            .filter(move |(received_at, _)| now < *received_at + OFFER_TTL)
+            .map(|(_, offer)| offer)
     }
 
     /// Returns why the data of a node could not be read lately.
     pub(crate) fn failure(&self, node: &NodeId) -> Option<&Notice> {
-        Some(&self.disks.get(node)?.failed.as_ref()?.1)
+        let (_, fault) = self.disks.get(node)?.last_failure.as_ref()?;
+        Some(fault)
     }
 
-    /// Whether some node has lately added old blocks, or has only just started to.
+    /// Returns whether some node has recently added old blocks, or has only just started to.
     pub(crate) fn is_progressing(&self, now: Now) -> bool {
         let latest = self.backfills.values().map(|(_, at)| *at).max();
         latest.is_some_and(|at| now < at + STALL_TIMEOUT)
     }
 
-    /// Whether readers offer blocks, and no node takes them.
+    /// Returns whether readers offer blocks, and no node takes them.
     pub(crate) fn has_stalled(&self, now: Now) -> bool {
         !self.is_progressing(now)
             && self.offers(now).next().is_some()
-            && now >= self.last_news + STALL_TIMEOUT
+            && now >= self.last_new_offer_at + STALL_TIMEOUT
     }
 
     /// Notes that the runtime could not start the reader of a node's data.
     pub(crate) fn reader_failed(&mut self, node: NodeId, fault: Notice, now: Now) {
-        let disk = self.disks.entry(node).or_default();
-        (disk.awaited, disk.failed) = (None, Some((now, fault)));
+        self.disks
+            .entry(node)
+            .or_default()
+            .record_failure(fault, now);
     }
 
-    fn note_backfill(&mut self, state: &KernelState, key: PublicKey, beat: &Heartbeat, now: Now) {
-        let floor = beat
+    /// Records how many old blocks a node still lacks, and when its backfill last made progress.
+    fn note_backfill(
+        &mut self,
+        state: &KernelState,
+        key: PublicKey,
+        heartbeat: &Heartbeat,
+        now: Now,
+    ) {
+        let floor = heartbeat
             .configured_oldest_block
             .unwrap_or_default()
             .max(state.membership.origin().first_block());
-        let lacking = beat
+        let lacking = heartbeat
             .oldest_block
             .0
             .saturating_sub(floor.0)
-            .saturating_add(beat.damaged_block_ranges.count());
-        let since = match self.backfills.remove(&key) {
-            Some((before, since)) if lacking >= before && !beat.syncing => since,
+            .saturating_add(heartbeat.damaged_block_ranges.count());
+
+        let last_progress_at = match self.backfills.remove(&key) {
+            Some((lacked_before, progress_at))
+                if lacking >= lacked_before && !heartbeat.syncing =>
+            {
+                progress_at
+            }
             _ => now,
         };
-        // An earlier release has no floor, but says whether it backfills.
-        if lacking > 0
-            && (beat.configured_oldest_block.is_some() || beat.catch_up_progress.is_some())
-        {
-            self.backfills.insert(key, (lacking, since));
+
+        // A node of an earlier release reports no floor, but does report whether it backfills.
+        let wants_old_blocks =
+            heartbeat.configured_oldest_block.is_some() || heartbeat.catch_up_progress.is_some();
+        if lacking > 0 && wants_old_blocks {
+            self.backfills.insert(key, (lacking, last_progress_at));
         }
+
         self.backfills
             .retain(|key, _| state.nodes.by_key(key).is_some());
     }
@@ -155,25 +184,33 @@ impl Restoration {
 pub(crate) struct Outlook {
     /// Blocks that a reader offers, or may offer once it has opened its data.
     pub(crate) restorable: BlockRanges,
-    /// The others.
+    /// The missing blocks that cannot be restored.
     pub(crate) lost: BlockRanges,
     /// The nodes whose data the runtime is to read.
     pub(crate) readers: Vec<NodeId>,
 }
 
-/// Returns the nodes without a seat whose data the runtime has and no process uses, the oldest first.
-fn idle_data(cluster: &Cluster) -> Vec<NodeId> {
+/// Returns the nodes without a seat whose data the runtime has and no process uses, the oldest
+/// first.
+fn nodes_with_idle_data(cluster: &Cluster) -> Vec<NodeId> {
     let state = &cluster.kernel;
-    let kept = cluster.retention.all().values().map(|kept| &kept.data);
-    let kept = kept.filter(|data| !data.is_doomed()).map(|data| &data.node);
+    let kept = cluster
+        .retention
+        .all()
+        .values()
+        .map(|kept| &kept.data)
+        .filter(|data| !data.is_doomed())
+        .map(|data| &data.node);
     let stopped = state.fleet.managed().iter().filter(|(label, managed)| {
         let has_seat = state
             .nodes
             .node_run_by(label)
             .is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
-        // Others are about to be started again, and a reader could hold their volume on another machine.
+        // Take only nodes that were stopped on purpose. The others are about to be started again,
+        // and a reader could keep their volume attached to another machine.
         managed.record.deliberate_stop.is_some() && !managed.is_running() && !has_seat
     });
+
     let mut nodes: Vec<NodeId> = kept
         .chain(stopped.map(|(label, _)| label))
         .cloned()
@@ -189,27 +226,36 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
     if unserved.is_empty() {
         return Outlook::default();
     }
-    let (own, any) = (&cluster.restoration, BlockRanges::of(Height(0), HEAD));
-    let mut disks = idle_data(cluster);
-    disks.retain(|node| own.failure(node).is_none());
-    let in_disk = |node: &NodeId| own.found_in(node).unwrap_or(&any);
-    let offered = own
+
+    let restoration = &cluster.restoration;
+    let mut disks = nodes_with_idle_data(cluster);
+    disks.retain(|node| restoration.failure(node).is_none());
+
+    // A source whose blocks are not known yet may hold any block.
+    let all_blocks = BlockRanges::of(Height(0), HEAD);
+    let blocks_on_disk = |node: &NodeId| restoration.found_in(node).unwrap_or(&all_blocks);
+    let available: BlockRanges = restoration
         .offers(now)
-        .map(|offer| offer.offered_blocks.as_ref().unwrap_or(&any));
-    let available = offered.chain(disks.iter().map(in_disk));
-    let stored: BlockRanges = available.cloned().collect();
-    let mut restorable = stored.intersection(&census.awaited());
-    // A block is proven by the one above it, so nothing below a lost block can be added.
-    if let Some(broken) = census.below_all().without(&restorable).last() {
-        restorable = restorable.without(&BlockRanges::of(Height(0), broken));
+        .map(|offer| offer.offered_blocks.as_ref().unwrap_or(&all_blocks))
+        .chain(disks.iter().map(blocks_on_disk))
+        .cloned()
+        .collect();
+    let mut restorable = available.intersection(&census.awaited());
+
+    // A block is proven by the block above it, so nothing below a lost block can be added.
+    if let Some(highest_lost) = census.below_all().without(&restorable).last() {
+        restorable = restorable.without(&BlockRanges::of(Height(0), highest_lost));
     }
-    disks.retain(|node| !in_disk(node).intersection(&restorable).is_empty());
+
+    // A backfill works downwards, so the disks with the highest restorable block are read first.
+    disks.retain(|node| !blocks_on_disk(node).intersection(&restorable).is_empty());
     disks.sort_by_key(|node| {
         restorable
             .last()
-            .is_none_or(|top| !in_disk(node).contains(top))
+            .is_none_or(|highest| !blocks_on_disk(node).contains(highest))
     });
-    disks.truncate(MANAGED_READERS);
+    disks.truncate(MAX_MANAGED_READERS);
+
     Outlook {
         lost: unserved.without(&restorable),
         restorable,
@@ -217,91 +263,115 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
     }
 }
 
-/// Returns the nodes whose data the runtime is to read now, and gives up on readers that never made an offer.
+/// Returns the nodes whose data the runtime is to read now, and gives up on readers that never made
+/// an offer.
 pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
-    let idle = idle_data(cluster);
+    let idle = nodes_with_idle_data(cluster);
     cluster
         .restoration
         .disks
         .retain(|node, _| idle.contains(node));
     for disk in cluster.restoration.disks.values_mut() {
-        if disk
-            .awaited
-            .is_some_and(|since| now >= since + START_TIMEOUT)
-        {
+        let has_timed_out = disk
+            .offer_awaited_since
+            .is_some_and(|since| now >= since + READER_START_TIMEOUT);
+        if has_timed_out {
             let fault = Notice::new("reader_silent", "its reader has not called the registry");
-            (disk.awaited, disk.failed) = (None, Some((now, fault)));
+            disk.record_failure(fault, now);
         }
     }
+
     let verdicts = cluster.kernel.liveness_verdicts(now);
     let Some(census) = Census::of(cluster, &verdicts, now) else {
         return Vec::new();
     };
     let mut wanted = outlook(cluster, &census, now).readers;
     let awaited = census.awaited();
-    // Unreadable data is tried again without counting as a source, so that its condition does not flap.
-    let is_due = |disk: &Disk| {
+
+    // Retry one unreadable disk. It does not count as a source meanwhile, so that its health
+    // condition does not flap.
+    let is_retry_due = |disk: &IdleDisk| {
         !awaited.is_empty()
             && disk
-                .failed
+                .last_failure
                 .as_ref()
-                .is_some_and(|(at, _)| now >= *at + UNREADABLE_TTL)
+                .is_some_and(|(failed_at, _)| now >= *failed_at + UNREADABLE_TTL)
     };
-    let disks = cluster.restoration.disks.iter();
-    wanted.extend(
-        disks
-            .filter(|(_, disk)| is_due(disk))
-            .map(|(node, _)| node.clone())
-            .take(1),
-    );
+    let node_to_retry = cluster
+        .restoration
+        .disks
+        .iter()
+        .find(|(_, disk)| is_retry_due(disk))
+        .map(|(node, _)| node.clone());
+    wanted.extend(node_to_retry);
+
     if !wanted.is_empty() {
-        // On Kubernetes the pod that destroys a key needs the volume too.
-        let places = expiry::kept_places(cluster, &verdicts, now);
-        let has_key_due = |node: &NodeId| {
-            places
+        // Start no reader where a key is about to be destroyed: on Kubernetes, the pod that
+        // destroys the key needs the volume too.
+        let kept_instances = expiry::kept_places(cluster, &verdicts, now);
+        let is_key_destruction_due = |node: &NodeId| {
+            kept_instances
                 .iter()
-                .any(|place| place.label == *node && place.step == Some(KeptStep::DestroyKey))
+                .any(|kept| kept.label == *node && kept.step == Some(KeptStep::DestroyKey))
         };
-        wanted.retain(|node| !has_key_due(node));
+        wanted.retain(|node| !is_key_destruction_due(node));
     }
+
+    // Start the timeout of each newly wanted reader, and clear it for readers that are not wanted.
     for node in &wanted {
         cluster.restoration.disks.entry(node.clone()).or_default();
     }
     for (node, disk) in &mut cluster.restoration.disks {
-        disk.awaited = wanted.contains(node).then(|| disk.awaited.unwrap_or(now));
+        disk.offer_awaited_since = wanted
+            .contains(node)
+            .then(|| disk.offer_awaited_since.unwrap_or(now));
     }
     wanted
 }
 
-/// Whether some blocks are missing, and no reader offers any.
+/// Returns whether some blocks are missing, and no reader offers any.
 pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
-    let (state, own) = (&cluster.kernel, &cluster.restoration);
+    let state = &cluster.kernel;
+    let restoration = &cluster.restoration;
     let verdicts = state.liveness_verdicts(now);
-    let missing = Census::of(cluster, &verdicts, now).map(|census| census.awaited());
-    let missing = missing.unwrap_or_default().without(own.accepted());
-    !missing.is_empty() && own.offers(now).next().is_none()
+    let missing = Census::of(cluster, &verdicts, now)
+        .map(|census| census.awaited())
+        .unwrap_or_default()
+        .without(restoration.accepted());
+    !missing.is_empty() && restoration.offers(now).next().is_none()
 }
 
-/// Takes the offer of a reader, which `is_managed` if the runtime started it. Returns the answer without a request; `None` while
-/// the registry cannot tell what is missing.
+/// Records a reader's offer. `is_managed` says whether the runtime started the reader.
+///
+/// Returns the response, without a relayed block request, or `None` while the registry cannot tell
+/// which blocks are missing.
 pub(crate) fn offer(
     cluster: &mut Cluster,
     mut offer: OldBlocksOffer,
     is_managed: bool,
     now: Now,
 ) -> Option<OldBlocksOfferResponse> {
-    let own = &mut cluster.restoration;
-    // Only the runtime knows whose data a reader has.
+    let restoration = &mut cluster.restoration;
+
+    // Only the runtime knows whose data a reader has, so ignore the claim of any other reader.
     let node = offer.data_source_node.clone().filter(|_| is_managed);
-    let disk = node.as_ref().and_then(|node| own.disks.get_mut(node));
-    let is_wanted = !is_managed || disk.as_ref().is_some_and(|disk| disk.awaited.is_some());
+    let disk = node
+        .as_ref()
+        .and_then(|node| restoration.disks.get_mut(node));
+    let is_wanted = !is_managed
+        || disk
+            .as_ref()
+            .is_some_and(|disk| disk.offer_awaited_since.is_some());
+
     offer.offered_blocks = offer
         .offered_blocks
-        .map(|holds| holds.coarsened(MAX_OFFER_RANGES));
-    if let (Some(disk), Some(holds)) = (disk, &offer.offered_blocks) {
-        (disk.holds, disk.failed) = (Some(holds.clone()), None);
-        disk.awaited = disk.awaited.map(|_| now);
+        .map(|blocks| blocks.coarsened(MAX_OFFER_RANGES));
+    if let (Some(disk), Some(blocks)) = (disk, &offer.offered_blocks) {
+        disk.found_blocks = Some(blocks.clone());
+        disk.last_failure = None;
+        disk.offer_awaited_since = disk.offer_awaited_since.map(|_| now);
     }
+
     let state = &cluster.kernel;
     let damaged = copies::unrepairable(state, now);
     let awaited = match Census::of(cluster, &state.liveness_verdicts(now), now) {
@@ -315,20 +385,27 @@ pub(crate) fn offer(
         BlockRanges::default()
     };
 
-    let own = &mut cluster.restoration;
-    own.offers.retain(|_, (at, _)| now < *at + OFFER_TTL);
-    let before = own.offers.remove(&offer.serving_process_id);
-    // An offer without blocks counts only from a reader that has shown some, and is now busy reading them.
-    let is_void = match &offer.offered_blocks {
-        Some(holds) => missing.intersection(holds).is_empty(),
-        None => missing.is_empty() || before.is_none(),
+    let restoration = &mut cluster.restoration;
+    restoration
+        .offers
+        .retain(|_, (at, _)| now < *at + OFFER_TTL);
+    let previous_offer = restoration.offers.remove(&offer.serving_process_id);
+
+    // An offer without blocks counts only from a reader that has offered blocks before, and is busy
+    // reading them.
+    let is_useless = match &offer.offered_blocks {
+        Some(blocks) => missing.intersection(blocks).is_empty(),
+        None => missing.is_empty() || previous_offer.is_none(),
     };
-    if !is_void && own.offers.len() < MAX_OFFERS {
-        if before.is_none_or(|(_, before)| before.offered_blocks.is_none()) {
-            own.last_news = now;
+    if !is_useless && restoration.offers.len() < MAX_OFFERS {
+        if previous_offer.is_none_or(|(_, previous)| previous.offered_blocks.is_none()) {
+            restoration.last_new_offer_at = now;
         }
-        own.offers.insert(offer.serving_process_id, (now, offer));
+        restoration
+            .offers
+            .insert(offer.serving_process_id, (now, offer));
     }
+
     Some(OldBlocksOfferResponse {
         genesis_hash: state.membership.chain()?.genesis_document.hash(),
         genesis_height: state.membership.origin(),
@@ -347,46 +424,51 @@ pub(crate) fn archived(cluster: &Cluster, now: Now) -> BlockRanges {
     })
 }
 
-/// Returns the epoch of a restart after `after` that began with this node, once the node has
-/// reached it.
-fn restart_with(
+/// Returns the epoch of the chain's last restart after the epoch `after`, if this node was one of
+/// the restart's validators and has reached that epoch.
+fn restart_epoch_of(
     state: &KernelState,
     key: &PublicKey,
-    beat: &Heartbeat,
+    heartbeat: &Heartbeat,
     after: Epoch,
 ) -> Option<Epoch> {
     let chain = state.membership.chain()?;
-    let mut later = chain.epoch_records.range((Excluded(after), Unbounded));
-    let (epoch, signed) = later.rfind(|(_, signed)| signed.record.kind == RecordKind::Restart)?;
+    let (epoch, signed) = chain
+        .epoch_records
+        .range((Excluded(after), Unbounded))
+        .rfind(|(_, signed)| signed.record.kind == RecordKind::Restart)?;
 
-    let mut members = signed.record.members.iter();
-    let is_member = members.any(|member| member.public_key == *key);
-    (is_member && beat.epoch >= *epoch).then_some(*epoch)
+    let is_member = signed
+        .record
+        .members
+        .iter()
+        .any(|member| member.public_key == *key);
+    (is_member && heartbeat.epoch >= *epoch).then_some(*epoch)
 }
 
 /// Updates the accepted loss by the heartbeat of a trusted node at the head.
-fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut EffectCollector) {
+fn update_accepted_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut EffectCollector) {
     let state = &cluster.kernel;
-    let Some((_, beat)) = state
+    let Some((_, heartbeat)) = state
         .nodes
         .by_key(key)
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
     else {
         return;
     };
-    let claimed = copies::claimed(state, beat);
+    let claimed = copies::claimed(state, heartbeat);
     let mut accepted = cluster.restoration.accepted.clone();
 
-    // No plan says what this restart had. Its validators began with all of it, unless another node
-    // or the archive claims more.
-    if let Some(restart) = restart_with(state, key, beat, accepted.restart) {
+    // No restore plan says which blocks survived this restart. Presume that its validators started
+    // with all of them, and that the rest is lost unless another node or the archive holds it.
+    if let Some(restart) = restart_epoch_of(state, key, heartbeat, accepted.restart) {
         let chain = BlockRanges::of(state.membership.origin().first_block(), HEAD);
-        let absent = chain.without(&BlockRanges::of(beat.oldest_block, HEAD));
+        let absent = chain.without(&BlockRanges::of(heartbeat.oldest_block, HEAD));
         accepted = AcceptedLoss {
             blocks: accepted
                 .blocks
                 .union(&absent)
-                .union(&beat.damaged_block_ranges),
+                .union(&heartbeat.damaged_block_ranges),
             restart,
         };
         cluster.history_floor.set_loss_presumed(true, out);
@@ -397,12 +479,13 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut EffectCollector
             .without(&archived(cluster, out.input_time.now));
     }
 
-    // Blocks that have returned are guarded again.
+    // Blocks that have returned leave the accepted loss, so that losing them again is reported.
     accepted.blocks = accepted.blocks.without(&claimed);
     cluster.restoration.accept(accepted, out);
 }
 
-/// Acts on a node's heartbeat. Returns the offers for that node, the data of nodes before backups.
+/// Acts on a node's heartbeat. Returns the offers for that node, with offers from the data of
+/// nodes before offers from backups.
 pub(crate) fn heard(
     cluster: &mut Cluster,
     key: &PublicKey,
@@ -414,18 +497,21 @@ pub(crate) fn heard(
         .nodes
         .by_key(key)
         .filter(|node| state.is_trusted(&node.record));
-    let Some((_, beat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) else {
+    let Some((_, heartbeat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) else {
         return Vec::new();
     };
 
     cluster.history_floor.heard(state, key, out);
-    cluster.restoration.note_backfill(state, *key, beat, now);
-    if !beat.syncing {
-        review_loss(cluster, key, out);
+    cluster
+        .restoration
+        .note_backfill(state, *key, heartbeat, now);
+    if !heartbeat.syncing {
+        update_accepted_loss(cluster, key, out);
     }
 
-    let offers = cluster.restoration.offers(now);
-    let mut offers: Vec<_> = offers
+    let mut offers: Vec<_> = cluster
+        .restoration
+        .offers(now)
         .filter(|offer| offer.offered_blocks.is_some())
         .cloned()
         .collect();
@@ -460,8 +546,9 @@ pub(crate) fn accept_loss(
     let of_absent_nodes = census.unserved().without(&census.fetchable);
     let gives_up_nodes =
         !of_absent_nodes.is_empty() && of_absent_nodes.without(&accepted.blocks).is_empty();
-    let running = census.holders.iter();
-    let running: Vec<PublicKey> = running
+    let running: Vec<PublicKey> = census
+        .holders
+        .iter()
         .map(|holder| holder.node.record.public_key)
         .collect();
 

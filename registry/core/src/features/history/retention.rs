@@ -1,4 +1,4 @@
-//! The data of removed nodes that is still on disk. `expiry` decides when it may go.
+//! The data of removed nodes that is still on disk. `expiry` decides when it may be erased.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,18 +14,19 @@ use crate::{
     },
 };
 
-/// Pause after the runtime failed to change kept data: nobody waits for it.
-const DATA_RETRY: Duration = Duration::from_secs(60);
+/// The delay before a failed step on retained data is retried. It is long, because nothing waits
+/// for the step.
+const STEP_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The retained data of removed nodes.
 #[derive(Clone, Debug)]
 pub struct Retention {
     kept: BTreeMap<NodeId, Kept>,
-    /// Steps that earlier starts ordered. Nobody knows whether their calls are still to come, so they cannot be withdrawn.
-    inherited: BTreeMap<NodeId, KeptStep>,
+    /// Steps that earlier registry processes ordered. Their calls may still reach the runtime, so
+    /// these orders cannot be withdrawn.
+    inherited_steps: BTreeMap<NodeId, KeptStep>,
     keep_replaced: Duration,
-    /// When data was last erased.
-    last_erased: Option<Now>,
+    last_erased_at: Option<Now>,
 }
 
 impl Retention {
@@ -36,25 +37,28 @@ impl Retention {
     ) -> Self {
         let mut retention = Self {
             kept: BTreeMap::new(),
-            inherited: BTreeMap::new(),
+            inherited_steps: BTreeMap::new(),
             keep_replaced,
-            last_erased: None,
+            last_erased_at: None,
         };
         let at = ClockReadings {
             now: Now::ZERO,
             wall_ms,
         };
+
         for data in kept {
             let ordered = data.ordered.map(|step| (data.node.clone(), step));
-            retention.inherited.extend(ordered);
+            retention.inherited_steps.extend(ordered);
             retention.insert(data, at);
         }
         retention
     }
 
     fn insert(&mut self, data: KeptData, at: ClockReadings) {
-        let passed = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
-        let until = at.now + data.lifetime(self.keep_replaced).saturating_sub(passed);
+        let since_removal = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
+        let lifetime = data.lifetime(self.keep_replaced);
+        let until = at.now + lifetime.saturating_sub(since_removal);
+
         let kept = Kept {
             data,
             until,
@@ -68,7 +72,7 @@ impl Retention {
     }
 
     pub(crate) fn last_erased(&self) -> Option<Now> {
-        self.last_erased
+        self.last_erased_at
     }
 
     pub(crate) fn keep(&mut self, data: KeptData, out: &mut EffectCollector) {
@@ -102,7 +106,7 @@ impl Retention {
             ordered: None,
             ..kept.data.clone()
         };
-        self.inherited.remove(node);
+        self.inherited_steps.remove(node);
         self.keep(data, out);
         out.event(&ClusterEvent::Data(DataStep::KeyDestroyed {
             node: node.clone(),
@@ -113,8 +117,9 @@ impl Retention {
         let Some(kept) = self.kept.remove(node) else {
             return;
         };
-        self.inherited.remove(node);
-        self.last_erased = Some(out.input_time.now);
+        self.inherited_steps.remove(node);
+        self.last_erased_at = Some(out.input_time.now);
+
         out.persist(StoreWrite::DataErased(node.clone()));
         if kept.data.voted {
             out.event(&ClusterEvent::Data(DataStep::DataRemoved {
@@ -123,23 +128,23 @@ impl Retention {
         }
     }
 
-    /// Postpones the next step, after the runtime failed at it. This start withdraws its own order: a machine may be away for
-    /// days, and its data may be needed by then.
+    /// Postpones a step at which the runtime failed, and withdraws this process's order for it. The
+    /// machine may be unreachable for days, and its data may be needed by then.
     pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut EffectCollector) {
         if let Some(kept) = self.kept.get_mut(node) {
-            kept.retry_at = out.input_time.now + DATA_RETRY;
+            kept.retry_at = out.input_time.now + STEP_RETRY_DELAY;
         }
-        self.order(node, self.inherited.get(node).copied(), out);
+        self.order(node, self.inherited_steps.get(node).copied(), out);
     }
 }
 
-/// The same, on the clock of this process.
+/// The retained data of one node, with its deadlines on the monotonic clock of this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
     /// Durable part.
     pub data: KeptData,
     /// The data is kept at least until this time.
     pub until: Now,
-    /// The next step failed, and is not tried again before this time.
+    /// A failed step is not retried before this time.
     pub retry_at: Now,
 }

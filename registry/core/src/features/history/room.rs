@@ -7,14 +7,15 @@ use axolotl_common::registry_api::NodeResourceUsage;
 use super::{copies, types::KeptData};
 use crate::{Now, cluster::Cluster, types::platform::Platform};
 
-/// Free space below which data is not kept for its own sake: what a validator of a busy chain writes within hours.
-const LEAST_FREE_BYTES: u64 = 2 << 30;
-/// A new node needs room for the data of a typical one, and this part more.
-const MARGIN_PART: u64 = 16;
-/// Age that the disk figures of a heartbeat may have.
+/// Below this much free space, data that nothing needs is erased early. A validator of a busy chain
+/// writes this much within hours.
+const MIN_FREE_BYTES: u64 = 2 << 30;
+/// A new node needs the data size of a typical node, plus that size divided by this number.
+const MARGIN_DIVISOR: u64 = 16;
+/// How old the disk figures in a heartbeat may be when the heartbeat arrives.
 const REPORT_LAG: Duration = Duration::from_secs(1);
 
-/// The need for the space of kept data.
+/// How urgently a disk needs the space that retained data occupies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     /// The disk has room.
@@ -25,10 +26,12 @@ pub(crate) enum Pressure {
     NoRoom,
 }
 
-/// Returns the pressure on the disk of some data. Figures from before the last erasure do not count, so only as much goes as is needed.
+/// Returns the pressure on the disk that holds `data`. Reports from before the last erasure are
+/// ignored, so that no more data is erased than necessary.
 pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure {
     let state = &cluster.kernel;
-    // Only a runtime that keeps all nodes on one disk reports this.
+
+    // Only a runtime that keeps all nodes on one disk reports `no_space`.
     if state
         .fleet
         .preflight_fault()
@@ -36,45 +39,52 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
     {
         return Pressure::NoRoom;
     }
+
     let is_local = matches!(state.rules.platform, Platform::Processes | Platform::Docker);
-    let (mut sizes, mut free) = (Vec::new(), None::<u64>);
+    let mut data_sizes = Vec::new();
+    let mut free_bytes: Option<u64> = None;
     for holder in copies::holders(state, now) {
-        let Some((at, Some(found))) = holder
-            .node
-            .volatile
-            .last_heartbeat
-            .as_ref()
-            .map(|(at, beat)| (*at, beat.resources))
-        else {
+        let Some((received_at, beat)) = &holder.node.volatile.last_heartbeat else {
+            continue;
+        };
+        let Some(resources) = beat.resources else {
             continue;
         };
         let NodeResourceUsage {
             disk_id,
             disk_free_bytes,
             disk_total_bytes,
-            data_directory_bytes: data_bytes,
+            data_directory_bytes,
             ..
-        } = found;
-        sizes.extend((!holder.node.record.is_archive_node).then_some(data_bytes));
-        let is_same = match data.disk.filter(|_| disk_id != 0) {
+        } = resources;
+
+        if !holder.node.record.is_archive_node {
+            data_sizes.push(data_directory_bytes);
+        }
+
+        // Without disk IDs, assume that the managed nodes of a local runtime share one disk.
+        let is_same_disk = match data.disk.filter(|_| disk_id != 0) {
             Some(disk) => disk == disk_id,
             None => is_local && holder.node.record.instance_label.is_some(),
         };
         let is_current = cluster
             .retention
             .last_erased()
-            .is_none_or(|erased| at >= erased + REPORT_LAG);
+            .is_none_or(|erased_at| *received_at >= erased_at + REPORT_LAG);
         // Some file systems report no size at all.
-        if is_same && is_current && disk_total_bytes > 0 {
-            free = free.max(Some(disk_free_bytes));
+        if is_same_disk && is_current && disk_total_bytes > 0 {
+            free_bytes = free_bytes.max(Some(disk_free_bytes));
         }
     }
-    // The median, since a full copy has more and a joining node less.
-    sizes.sort_unstable();
-    let typical = sizes.get(sizes.len() / 2).copied().unwrap_or(0);
-    match free {
-        Some(free) if free < typical.saturating_add(typical / MARGIN_PART) => Pressure::NoRoom,
-        Some(free) if free < LEAST_FREE_BYTES => Pressure::Low,
+
+    // Take the median, because a full copy has more data than usual and a joining node has less.
+    data_sizes.sort_unstable();
+    let typical_bytes = data_sizes.get(data_sizes.len() / 2).copied().unwrap_or(0);
+    let new_node_bytes = typical_bytes.saturating_add(typical_bytes / MARGIN_DIVISOR);
+
+    match free_bytes {
+        Some(free) if free < new_node_bytes => Pressure::NoRoom,
+        Some(free) if free < MIN_FREE_BYTES => Pressure::Low,
         _ => Pressure::None,
     }
 }

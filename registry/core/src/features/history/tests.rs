@@ -204,7 +204,7 @@ fn disk_with(data_gib: u64, free_gib: u64) -> NodeResourceUsage {
 }
 
 #[test]
-fn nobody_is_designated_before_a_budget_is_tight() {
+fn no_full_copy_is_designated_before_a_budget_is_tight() {
     let mut network = Network::new(5);
     assert_eq!(
         (network.round(&ALL), network.designated()),
@@ -270,7 +270,7 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
 }
 
 #[test]
-fn pruning_waits_for_the_promises() {
+fn pruning_waits_until_the_full_copies_have_promised() {
     let mut network = Network::new(10);
     let keep = [(1, Directive::KeepHistory), (2, Directive::KeepHistory)];
     assert_eq!(network.round(&ALL), keep);

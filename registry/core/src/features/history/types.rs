@@ -10,16 +10,16 @@ use strum::{IntoStaticStr, VariantNames};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Release {
-    /// No.
+    /// The data has not been released.
     #[default]
     None,
-    /// The data need not be kept any longer for its own sake.
+    /// The retention period is waived. The data is still kept while something needs it.
     Time,
-    /// The data is removed, whatever needs it.
+    /// The data is erased even if something needs it.
     Forced,
 }
 
-/// Step towards the end of kept data; a later one includes the earlier.
+/// A step in the disposal of retained data. A later step includes the earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeptStep {
@@ -52,7 +52,8 @@ pub struct KeptData {
     /// Whether the node was an archive.
     #[serde(default)]
     pub archive: bool,
-    /// The step that the runtime was asked to take and may still take; stored before the call. A successor finishes it.
+    /// The step that the runtime was asked to take and may still take. It is stored before the
+    /// call, so that the next registry process can finish it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered: Option<KeptStep>,
     /// The file system that holds the data, as the node last reported it.
@@ -60,7 +61,7 @@ pub struct KeptData {
     pub disk: Option<u32>,
 }
 
-/// Blocks that are known to be lost, so that their absence is no condition.
+/// Blocks that are known to be lost, so that their absence raises no warning.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedLoss {
     /// The blocks: an operator gave them up, or a restore did not have them.
@@ -69,7 +70,7 @@ pub struct AcceptedLoss {
     pub restart: Epoch,
 }
 
-/// How much history a node is configured to keep. More compares greater.
+/// How much history a node is configured to keep. A longer history compares greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Depth {
@@ -79,7 +80,8 @@ pub enum Depth {
     All,
 }
 
-/// What decides the chain's floor, beside the [`AcceptedLoss`]. Releases up to 0.6 ignore it.
+/// The state that, with the [`AcceptedLoss`], determines the chain's floor: the oldest block that
+/// nodes are expected to hold. Releases up to 0.6 ignore this state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredFloor {
     /// The depth that each node last reported, whether or not it still runs.
@@ -93,8 +95,9 @@ pub struct StoredFloor {
 impl StoredFloor {
     /// Returns the floor for a restarted chain, whose nodes are all new.
     ///
-    /// Full nodes beside pruning ones stay in it, since the new validators get the settings of the
-    /// pruning ones. Where all nodes were alike, the settings of the new ones say everything.
+    /// If the chain had both full and pruning nodes, the full nodes still count, because the new
+    /// validators get the settings of the pruning nodes. If all nodes were alike, the settings of
+    /// the new nodes alone determine the floor.
     pub fn after_restart(&self) -> Self {
         let has_pruning_node = self.depths.values().any(|depth| *depth != Depth::All);
         let mut depths = self.depths.clone();
@@ -108,16 +111,17 @@ impl StoredFloor {
 }
 
 impl KeptData {
-    /// Whether the data goes, whatever needs it.
+    /// Returns whether the data is to be erased even if something needs it.
     pub(crate) fn is_doomed(&self) -> bool {
         self.release == Release::Forced || self.ordered == Some(KeptStep::Erase)
     }
 
-    /// Returns for how long the data is kept for its own sake.
+    /// Returns for how long the data is kept even if nothing needs it.
     pub(crate) fn lifetime(&self, keep_replaced: Duration) -> Duration {
-        match self.voted && self.release == Release::None {
-            true => keep_replaced,
-            false => Duration::ZERO,
+        if self.voted && self.release == Release::None {
+            keep_replaced
+        } else {
+            Duration::ZERO
         }
     }
 }
@@ -194,12 +198,12 @@ pub enum KeptFor {
     },
     /// Too few other nodes hold the blocks.
     FewCopies {
-        /// Living nodes that hold them.
+        /// The number of live nodes that hold the blocks.
         have: usize,
-        /// Nodes that must.
+        /// The number of nodes that must hold the blocks.
         needed: usize,
     },
-    /// The node was an archive, and no other one has caught up.
+    /// The node was an archive node, and no other archive node has caught up.
     LastArchive,
 }
 

@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// Most nodes that an advice names.
-const NAMED_NODES: usize = 4;
+/// The maximum number of nodes that a warning advises the operator to start.
+const MAX_NAMED_NODES: usize = 4;
 
 /// A warning about the copies of old blocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
@@ -38,7 +38,7 @@ pub enum HistoryWarning {
         /// Why stored copies were of no use, if there are some.
         #[serde(skip_serializing_if = "Option::is_none")]
         fault: Option<Notice>,
-        /// Those of the blocks that the archive lists.
+        /// The missing blocks that the archive lists.
         #[serde(skip_serializing_if = "BlockRanges::is_empty")]
         archived: BlockRanges,
         /// Whether `HISTORY_BLOCKS` keeps every running node from fetching some of them.
@@ -54,9 +54,9 @@ pub enum HistoryWarning {
     HistoryCopiesLow {
         /// The blocks.
         blocks: BlockRanges,
-        /// Copies that there should be.
+        /// The desired number of copies.
         wanted: usize,
-        /// The nodes that lack them.
+        /// The nodes that lack the blocks.
         nodes: Vec<NodeId>,
     },
 }
@@ -154,22 +154,25 @@ impl fmt::Display for HistoryWarning {
 
 /// Returns the warnings that hold now.
 pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
-    let (state, own) = (&cluster.kernel, &cluster.restoration);
+    let state = &cluster.kernel;
     let census = Census::of(cluster, &state.liveness_verdicts(now), now);
     let Some(census) = census.filter(|_| !state.fleet.is_shut_down() && !mutant!(HistoryUnwatched))
     else {
         return Vec::new();
     };
-    let known = own.accepted().union(&census.damaged());
+
+    // An accepted loss needs no warning, and damaged blocks have a warning of their own.
+    let explained = cluster.restoration.accepted().union(&census.damaged());
     let outlook = restoration::outlook(cluster, &census, now);
-    let (mut lost, mut restoring) = (
-        outlook.lost.without(&known),
-        outlook.restorable.without(&known),
-    );
-    let has_stalled = !restoring.is_empty() && own.has_stalled(now);
+    let mut lost = outlook.lost.without(&explained);
+    let mut restoring = outlook.restorable.without(&explained);
+
+    // Blocks whose restoration has stalled are reported as missing.
+    let has_stalled = !restoring.is_empty() && cluster.restoration.has_stalled(now);
     if has_stalled {
         lost = lost.union(&std::mem::take(&mut restoring));
     }
+
     let mut warnings = Vec::new();
     if !lost.is_empty() {
         let stalled = has_stalled.then(|| {
@@ -179,10 +182,12 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
             )
         });
         let archived = lost.intersection(&restoration::archived(cluster, now));
-        let of_archiver = archiver_failure(cluster, now).filter(|_| !archived.is_empty());
+        let archiver_fault = archiver_failure(cluster, now).filter(|_| !archived.is_empty());
         warnings.push(HistoryWarning::HistoryMissing {
-            nodes: to_start(cluster, &census, &lost),
-            fault: of_archiver.or(stalled).or_else(|| unreadable(cluster)),
+            nodes: nodes_to_start(cluster, &census, &lost),
+            fault: archiver_fault
+                .or(stalled)
+                .or_else(|| first_read_failure(cluster)),
             archived,
             needs_full_node: !lost.without(&census.fetchable).is_empty(),
             blocks: lost,
@@ -191,16 +196,16 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     if !restoring.is_empty() {
         warnings.push(HistoryWarning::HistoryRestoring { blocks: restoring });
     }
+
     let (scarce, wanted) = census.scarce();
-    let scarce = scarce.without(&known);
-    if !scarce.is_empty() && !own.is_progressing(now) {
-        let keepers = census
-            .holders
-            .iter()
-            .filter(|holder| holder.beat.block_retention.is_some());
-        let lacking = keepers.filter(|holder| !scarce.without(&holder.blocks).is_empty());
+    let scarce = scarce.without(&explained);
+    if !scarce.is_empty() && !cluster.restoration.is_progressing(now) {
         warnings.push(HistoryWarning::HistoryCopiesLow {
-            nodes: lacking
+            nodes: census
+                .holders
+                .iter()
+                .filter(|holder| holder.beat.block_retention.is_some())
+                .filter(|holder| !scarce.without(&holder.blocks).is_empty())
                 .map(|holder| holder.node.record.label.clone())
                 .collect(),
             blocks: scarce,
@@ -210,7 +215,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     warnings
 }
 
-/// Returns what the archiver reports to fail at present.
+/// Returns the failure that the archiver currently reports.
 fn archiver_failure(cluster: &Cluster, now: Now) -> Option<Notice> {
     let failure = cluster.archive_lag.shown(now)?.failure?;
     Some(Notice::new(
@@ -219,8 +224,8 @@ fn archiver_failure(cluster: &Cluster, now: Now) -> Option<Notice> {
     ))
 }
 
-/// Returns why the first unreadable data cannot be read.
-fn unreadable(cluster: &Cluster) -> Option<Notice> {
+/// Returns the error of the first node whose data cannot be read.
+fn first_read_failure(cluster: &Cluster) -> Option<Notice> {
     let mut nodes = cluster
         .retention
         .all()
@@ -233,15 +238,17 @@ fn unreadable(cluster: &Cluster) -> Option<Notice> {
     ))
 }
 
-/// Returns the nodes that are down and may hold some of these blocks: those that reported them
-/// first, then those that keep the most, then the oldest.
-fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec<NodeId> {
+/// Returns the nodes that are down and may hold some of `blocks`. Nodes that are known to hold them
+/// come first, then nodes that keep the most history, then the oldest nodes.
+fn nodes_to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec<NodeId> {
     let state = &cluster.kernel;
     let rank = |node: &Node| {
         let record = &node.record;
-        let runs = census.counts(&record.public_key);
+        let is_running = census.counts(&record.public_key);
         let was_trusted =
             state.is_trusted(record) || state.membership.has_named(&record.public_key);
+
+        // The blocks that were found in the node's data take precedence over its last heartbeat.
         let found = record
             .instance_label
             .as_ref()
@@ -249,27 +256,29 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
         let reported = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| {
             copies::claimed(state, beat).intersection(&BlockRanges::of(Height(0), beat.height))
         });
-        let holds = found
+        let holds_some = found
             .cloned()
             .or(reported)
             .map(|held| !held.intersection(blocks).is_empty());
+
         let may_help =
-            was_trusted && !runs && !node.has_lost_data() && record.superseded_by.is_none();
+            was_trusted && !is_running && !node.has_lost_data() && record.superseded_by.is_none();
         let depth = Reverse(cluster.history_floor.depth_of(&record.public_key));
-        (may_help && holds != Some(false)).then(|| {
+        (may_help && holds_some != Some(false)).then(|| {
             (
-                holds.is_none(),
+                holds_some.is_none(),
                 depth,
                 record.node_number,
                 record.label.clone(),
             )
         })
     };
+
     let mut ranked: Vec<_> = state.nodes.all().values().filter_map(rank).collect();
     ranked.sort();
     ranked
         .into_iter()
-        .take(NAMED_NODES)
+        .take(MAX_NAMED_NODES)
         .map(|(.., label)| label)
         .collect()
 }

@@ -16,27 +16,29 @@ use crate::types::{
 
 /// An event with its time in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Dated<'a> {
+pub(super) struct TimedEvent<'a> {
     pub(super) event: &'a Event,
-    pub(super) ms: u64,
+    pub(super) wall_ms: u64,
 }
 
-impl<'a> Dated<'a> {
+impl<'a> TimedEvent<'a> {
     pub(super) fn new(event: &'a Event) -> Option<Self> {
         let time: jiff::Timestamp = event.time.parse().ok()?;
-        let ms = time.as_millisecond().try_into().ok()?;
-        Some(Self { event, ms })
+        let wall_ms = time.as_millisecond().try_into().ok()?;
+        Some(Self { event, wall_ms })
     }
 }
 
-/// An event that may open an incident. Stops by the registry, as in an upgrade, and drains are none.
+/// An event that may open an incident. Stops by the registry, as in an upgrade, and drains are not
+/// triggers.
 #[derive(Debug)]
 pub(crate) enum Trigger {
     /// A node exited, was stopped, or is known to be faulty.
     Failure(NodeId),
     /// The registry does not hear a node, which need not be the node's fault.
     Silence(NodeId),
-    /// A validator is to be replaced. For some causes, such as an unfit volume, this is the only event.
+    /// A validator is to be replaced. For some causes, such as an unfit volume, this is the only
+    /// event.
     GivenUp(NodeId),
     /// A recovery starts.
     QuorumLost,
@@ -78,8 +80,8 @@ fn as_cause(event: &Event) -> Notice {
 
 /// The meaning of an event.
 #[derive(Debug)]
-pub(super) enum Fact {
-    /// A validator failed; without one, the quorum is lost.
+pub(super) enum IncidentFact {
+    /// A validator failed. If `node` is `None`, the quorum is lost.
     Detected { node: Option<NodeId>, cause: Notice },
     /// A node started, caught up or votes.
     Reached { node: NodeId, stage: IncidentStage },
@@ -87,7 +89,7 @@ pub(super) enum Fact {
     Added { node: NodeId, replaces: NodeId },
     /// An epoch is in force.
     Epoch { validators: BTreeSet<NodeId> },
-    /// Blocks stopped so long before the event.
+    /// Blocks stopped `ago_ms` before the event.
     Halted { cause: Notice, ago_ms: u64 },
     /// Blocks have resumed.
     Resumed,
@@ -109,7 +111,7 @@ pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
     }
 }
 
-impl Fact {
+impl IncidentFact {
     pub(super) fn of(event: &Event) -> Option<Self> {
         let reached = |node, stage| Self::Reached { node, stage };
         Some(match IncidentRelevantEvent::parse(event)? {

@@ -11,8 +11,8 @@ use axolotl_common::{
 };
 
 use super::{
-    Incidents, RELAPSE_MS, Timeline, Trigger,
-    samples::{NodeReading, Samples, Worst},
+    Incidents, RELAPSE_WINDOW_MS, Timeline, Trigger,
+    samples::{NodeReading, Samples, WorstSinceLastSample},
     waits::{self, WaitMeter, Waits, median},
 };
 use crate::{
@@ -30,7 +30,8 @@ use crate::{
     },
 };
 
-/// A measurement extends this far beyond the end of its incident, milliseconds, to include the first block after it.
+/// A measurement extends this far beyond the end of its incident, to include the first block after
+/// the incident.
 const AFTERMATH_MS: u64 = 1_000;
 
 /// Incidents and samples.
@@ -39,13 +40,12 @@ pub(crate) struct Monitor {
     incidents: Incidents,
     samples: Samples,
     waits: Waits,
-    /// A meter for each incident that is open or may relapse, by its number.
+    /// A meter for each incident that is open or may relapse, by incident ID.
     meters: BTreeMap<u64, WaitMeter>,
     /// Whether the stored events are yet to be compared with the state.
-    is_restored: bool,
-    /// Wall clock of the last sample.
-    sampled_ms: u64,
-    /// Fewest validators that voted when an incident was detected since then.
+    needs_epoch_check: bool,
+    last_sample_ms: u64,
+    /// The fewest voting validators at any detection of an incident since the last sample.
     fewest_voting: Option<usize>,
 }
 
@@ -54,7 +54,7 @@ impl Monitor {
     pub(crate) fn restored(state: &KernelState, events: &[Event]) -> Self {
         let mut incidents = Incidents::new(validators_before(state, events));
         for event in events {
-            // The registry that emitted them has counted these for its metrics.
+            // Discard the metrics: the registry that emitted the event has already counted them.
             incidents.follow(event);
         }
         Self {
@@ -62,17 +62,19 @@ impl Monitor {
             samples: Samples::default(),
             waits: Waits::default(),
             meters: BTreeMap::new(),
-            is_restored: !events.is_empty(),
-            sampled_ms: 0,
+            needs_epoch_check: !events.is_empty(),
+            last_sample_ms: 0,
             fewest_voting: None,
         }
     }
 
     /// Takes in the heartbeat that was just accepted from this key.
     pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: ClockReadings) {
-        let node = state.nodes.by_key(key);
-        let node = node.filter(|node| member_of(state, node).is_some());
-        if let Some((_, beat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) {
+        let validator = state
+            .nodes
+            .by_key(key)
+            .filter(|node| member_of(state, node).is_some());
+        if let Some((_, beat)) = validator.and_then(|node| node.volatile.last_heartbeat.as_ref()) {
             self.waits.record(at.wall_ms, beat);
             for meter in self.meters.values_mut() {
                 meter.update(&self.waits, &beat.node_id);
@@ -80,7 +82,8 @@ impl Monitor {
         }
     }
 
-    /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
+    /// Follows the events of a turn, emits the events that only incidents need, and takes a sample
+    /// if one is due.
     pub(crate) fn review(
         &mut self,
         state: &KernelState,
@@ -90,10 +93,12 @@ impl Monitor {
         let at = out.input_time;
         let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
         let mut followed = self.follow(out, 0);
-        if std::mem::take(&mut self.is_restored) {
+        if std::mem::take(&mut self.needs_epoch_check) {
             self.repeat_lost_epoch(state, out);
             followed = self.follow(out, followed);
         }
+
+        // Open or continue incidents. A zone under maintenance is expected to be down.
         for (trigger, cause) in triggers {
             if matches!(&trigger, Trigger::Silence(node) if is_excused(state, node, at.now)) {
                 continue;
@@ -106,11 +111,15 @@ impl Monitor {
             if let Some(detected) = self.incidents.detect(trigger, cause) {
                 out.event(&detected);
                 followed = self.follow(out, followed);
+
+                // Remember the dip in voters, which may be over by the next sample.
                 let readings = readings(state, verdicts, at.now);
-                let voting = readings.iter().filter(|reading| reading.votes).count();
+                let voting = readings.iter().filter(|reading| reading.is_voting).count();
                 self.fewest_voting = Some(self.fewest_voting.map_or(voting, |n| n.min(voting)));
             }
         }
+
+        // Announce the progress that open incidents are waiting for.
         for (node, stage) in self.incidents.awaited() {
             match stage {
                 IncidentStage::Synced if is_synced(state, verdicts, &node) => {
@@ -123,14 +132,17 @@ impl Monitor {
             }
         }
         followed = self.follow(out, followed);
+
         self.measure(state, out);
         self.follow(out, followed);
+
         if self.samples.is_due(at.now) {
             self.sample(state, verdicts, at);
         }
     }
 
-    /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
+    /// Announces the epoch in force if the log lacks it: events become durable later than epochs,
+    /// and a crash can lose them.
     fn repeat_lost_epoch(&self, state: &KernelState, out: &mut EffectCollector) {
         let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
             return;
@@ -145,36 +157,42 @@ impl Monitor {
         }
     }
 
-    /// Passes on the events of this turn, except for the first `skipped`. Returns the number of all.
+    /// Feeds the events of this turn to the incidents, except for the first `skipped`. Returns the
+    /// total number of events, which the next call is to skip.
     fn follow(&mut self, out: &mut EffectCollector, skipped: usize) -> usize {
         let events = out.events().skip(skipped);
         let completed: Vec<_> = events
             .flat_map(|event| self.incidents.follow(event))
             .collect();
-        for count in completed {
-            out.push(Effect::RecordMetric(count));
+        for metric in completed {
+            out.push(Effect::RecordMetric(metric));
         }
         out.events().count()
     }
 
-    /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
+    /// Starts a meter for each new incident, and reports the result once the witnesses (validators
+    /// without a gap in their heartbeats) have reported past the incident's end.
     fn measure(&mut self, state: &KernelState, out: &mut EffectCollector) {
         let at = out.input_time;
-        let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
-        let mut before = std::mem::take(&mut self.meters);
+        let timeout_ms = state.rules.timings.unhealthy_after.as_millis() as u64;
+        let mut previous_meters = std::mem::take(&mut self.meters);
+
         for timeline in self.incidents.timelines() {
             let incident = timeline.id();
-            let ended = timeline.ended_ms();
-            let meter = match (before.remove(&incident), ended) {
-                (_, Some(ended)) if at.wall_ms >= ended + RELAPSE_MS => continue,
+            let ended_ms = timeline.ended_ms();
+            let meter = match (previous_meters.remove(&incident), ended_ms) {
+                // The incident cannot relapse any more, so its meter is dropped.
+                (_, Some(ended_ms)) if at.wall_ms >= ended_ms + RELAPSE_WINDOW_MS => continue,
                 (Some(meter), _) => meter,
                 (None, None) => WaitMeter::new(onset_ms(state, timeline, at), &self.waits),
                 (None, Some(_)) => continue,
             };
-            if let Some(ended) = ended.filter(|_| !timeline.is_measured()) {
+
+            if let Some(ended_ms) = ended_ms.filter(|_| !timeline.is_measured()) {
                 let witnesses = || meter.witnesses(&self.waits, timeline.nodes());
-                let covers_end = |(_, until): &(_, u64)| *until >= ended + AFTERMATH_MS;
-                let is_due = at.wall_ms >= ended + timeout || witnesses().all(|w| covers_end(&w));
+                let covers_end = |(_, until): &(_, u64)| *until >= ended_ms + AFTERMATH_MS;
+                let is_due =
+                    at.wall_ms >= ended_ms + timeout_ms || witnesses().all(|w| covers_end(&w));
                 let waits = witnesses().filter(covers_end).map(|(wait, _)| wait);
                 if let Some(longest_wait_ms) = median(waits).filter(|_| is_due) {
                     out.event(&ClusterEvent::IncidentMeasured {
@@ -188,20 +206,23 @@ impl Monitor {
     }
 
     fn sample(&mut self, state: &KernelState, verdicts: &LivenessVerdicts, at: ClockReadings) {
-        // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
-        let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
-        let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
+        // Validators report one stall at different times. Periods overlap, so that one of them has
+        // all these reports.
+        let overlap_ms = state.rules.timings.heartbeat_interval.as_millis() as u64;
+        let since =
+            std::mem::replace(&mut self.last_sample_ms, at.wall_ms).saturating_sub(overlap_ms);
         let runs = self.waits.runs().values();
         let wait = median(runs.filter_map(|run| run.longest_after(since)));
-        let worst = Worst {
-            wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
-            voting: self.fewest_voting.take(),
+
+        let worst = WorstSinceLastSample {
+            longest_wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
+            fewest_voting: self.fewest_voting.take(),
         };
         let readings = readings(state, verdicts, at.now);
         self.samples.take(at.now, &readings, worst);
     }
 
-    /// `GET /incidents`.
+    /// Returns the response to `GET /incidents`.
     pub(crate) fn incidents(&self) -> IncidentsResponse {
         let shown = |timeline: &Timeline| {
             let so_far = self.meters.get(&timeline.id()).and_then(|meter| {
@@ -219,7 +240,7 @@ impl Monitor {
         }
     }
 
-    /// `GET /samples`.
+    /// Returns the response to `GET /samples`.
     pub(crate) fn samples(
         &self,
         at: ClockReadings,
@@ -230,7 +251,8 @@ impl Monitor {
     }
 }
 
-/// Returns the heartbeats of the nodes that report now. Strangers are left out: they could crowd out the others.
+/// Returns the heartbeats of the nodes that report now. Untrusted nodes are left out, because they
+/// could crowd the others out of the samples.
 fn readings<'a>(
     state: &'a KernelState,
     verdicts: &LivenessVerdicts,
@@ -242,24 +264,29 @@ fn readings<'a>(
         let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_recent(*at, now);
         (is_fresh && state.is_trusted(&node.record)).then(|| NodeReading {
             beat,
-            at: *at,
+            received_at: *at,
             is_validator: member_of(state, node).is_some(),
-            votes: condition(state, verdicts, node, now).is_some_and(|is| is.is_voting()),
+            is_voting: condition(state, verdicts, node, now)
+                .is_some_and(|condition| condition.is_voting()),
         })
     };
     state.nodes.all().values().filter_map(reading).collect()
 }
 
-/// Whether a node's silence is no sign of its failure: it is being upgraded, or the registry hears no other validator either.
-/// If it has failed after all, the decision to replace it opens the incident.
+/// Returns whether a node's silence is no sign of its failure: it is being upgraded, or the
+/// registry hears no other validator either. If it has failed after all, the decision to replace it
+/// opens the incident.
 fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
     let nodes = state.nodes.all();
     let instance = nodes
         .get(label)
         .and_then(|node| node.record.instance_label.as_ref());
-    let until = instance.and_then(|instance| state.feature_requests.restart_grace_until(instance));
-    let others = nodes.values().filter(|node| node.record.label != *label);
-    let mut others = others
+    let grace_until =
+        instance.and_then(|instance| state.feature_requests.restart_grace_until(instance));
+
+    let mut others = nodes
+        .values()
+        .filter(|node| node.record.label != *label)
         .filter(|node| member_of(state, node).is_some())
         .peekable();
     let is_heard = |node: &Node| {
@@ -268,7 +295,8 @@ fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
             .is_some_and(|at| state.rules.is_recent(at, now))
     };
     let is_isolated = others.peek().is_some() && !others.any(is_heard);
-    is_isolated || until.is_some_and(|until| now < until)
+
+    is_isolated || grace_until.is_some_and(|until| now < until)
 }
 
 /// Returns the validators before the first of these events.
@@ -276,19 +304,25 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
     let Some(chain) = state.membership.chain() else {
         return BTreeSet::new();
     };
+
+    // Find the predecessor of the first epoch in the events. Without one, use the current set.
     let first_change = events.iter().find_map(incidents::epoch_of);
     let previous = first_change.and_then(|epoch| {
-        let succeeds = chain.epoch_records.get(&epoch)?.record.predecessor_hash;
+        let predecessor_hash = chain.epoch_records.get(&epoch)?.record.predecessor_hash;
         let reference = chain.genesis_document.chain();
         let mut earlier = chain.epoch_records.range(..epoch).map(|(_, signed)| signed);
-        earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == succeeds)
+        earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == predecessor_hash)
     });
+
     let members = previous.map_or(chain.validators.members(), |signed| &signed.record.members);
-    let labels = members.iter().map(|member| member.node_id.clone());
-    labels.collect()
+    members
+        .iter()
+        .map(|member| member.node_id.clone())
+        .collect()
 }
 
-/// Returns the earliest time at which the failure may have occurred: the last sign that its validators worked.
+/// Returns the earliest time at which the failure may have occurred: the last sign that its
+/// validators worked.
 fn onset_ms(state: &KernelState, timeline: &Timeline, at: ClockReadings) -> u64 {
     let last_sign = |node: &Node| {
         let silence = state
@@ -303,11 +337,17 @@ fn onset_ms(state: &KernelState, timeline: &Timeline, at: ClockReadings) -> u64 
             .max(node.record.registered_ms)
             .min(last_vote)
     };
-    let nodes = timeline.nodes().iter();
-    let nodes = nodes.filter_map(|label| state.nodes.all().get(label));
-    let detected = timeline.detected_ms();
-    let onset = nodes.map(last_sign).fold(detected, u64::min);
-    onset.max(detected.saturating_sub(waits::KEPT_MS))
+
+    let detected_ms = timeline.detected_ms();
+    let earliest_ms = timeline
+        .nodes()
+        .iter()
+        .filter_map(|label| state.nodes.all().get(label))
+        .map(last_sign)
+        .fold(detected_ms, u64::min);
+
+    // Older reports of waits are not kept.
+    earliest_ms.max(detected_ms.saturating_sub(waits::REPORT_TTL_MS))
 }
 
 fn member_of<'a>(state: &'a KernelState, node: &Node) -> Option<&'a Member> {
@@ -327,12 +367,13 @@ fn condition(
 }
 
 fn is_synced(state: &KernelState, verdicts: &LivenessVerdicts, label: &NodeId) -> bool {
-    let (node, verdict) = (state.nodes.all().get(label), verdicts.get(label));
+    let node = state.nodes.all().get(label);
+    let verdict = verdicts.get(label);
     node.is_some_and(|node| node.volatile.caught_up_since.is_some())
         && verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
 }
 
-/// Whether a validator has caught up and votes, and is not about to be replaced.
+/// Returns whether a validator has caught up and votes, and is not about to be replaced.
 fn is_healed(state: &KernelState, verdicts: &LivenessVerdicts, label: &NodeId, now: Now) -> bool {
     let node = state.nodes.all().get(label);
     let node = node.filter(|_| is_synced(state, verdicts, label));

@@ -1,8 +1,9 @@
 //! A day of samples of the chain and its nodes, for `GET /samples`.
 //!
-//! The last hour is kept every 10 s and the last day every 5 minutes. A node takes (360 + 288) rows × 8 values × 2 bytes =
-//! 10,368 bytes from its first sample on, and at most [`MAX_SAMPLED_NODES`] are kept: 3 MB. A new node takes the place of the one
-//! that departed first. Samples live in memory only, and are numbered by the monotonic clock.
+//! The last hour is kept every 10 s and the last day every 5 minutes. A node takes (360 + 288) rows
+//! × 8 values × 2 bytes = 10,368 bytes from its first sample on, and at most [`MAX_SAMPLED_NODES`]
+//! are kept: 3 MB. A new node takes the place of the one that departed first. Samples live in
+//! memory only, and are numbered by the monotonic clock.
 
 mod series;
 
@@ -28,18 +29,22 @@ use crate::{
     types::{effect::ClockReadings, text::rfc3339},
 };
 
-/// Nodes that are joining or have departed, beside the largest fleet.
+/// Room for nodes that are joining or have departed, in addition to the largest fleet.
 const EXTRA_NODES: usize = 16;
 /// Most nodes with samples.
 const MAX_SAMPLED_NODES: usize = MAX_MEMBERS + MAX_OBSERVERS + MAX_SPARES as usize + EXTRA_NODES;
 /// Most bytes of all samples.
 const MAX_BYTES: usize = 3_000_000;
-/// Most nodes in one response: more lines cannot be distinguished in a plot, and a response stays below 300 kB.
+/// Most nodes in one response: more lines cannot be distinguished in a plot, and a response stays
+/// below 300 kB.
 const MAX_NODES_SHOWN: usize = 10;
 
+/// How each column of a node is downsampled, in the order of [`values_of`].
 const NODE_ROLLUPS: [Rollup; 8] = [Mean, Max, Min, Max, Mean, Max, Mean, Max];
+/// How each column of the chain is downsampled: block rate, transaction rate, voting validators,
+/// longest wait, and the base fee in wei and in [`MWEI`].
 const CHAIN_ROLLUPS: [Rollup; 6] = [Mean, Mean, Min, Max, Max, Max];
-/// The base fee is stored in wei and in this unit, because one column ends at 2,000 gwei.
+/// The base fee is stored in wei and in this unit, because a column in wei saturates at 2,000 gwei.
 const MWEI: u64 = 1_000_000;
 /// Sizes are stored in KiB.
 const KIB: u64 = 1 << 10;
@@ -52,25 +57,25 @@ const _: () = assert!(MAX_SAMPLED_NODES * Series::<8>::BYTES + Series::<6>::BYTE
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeReading<'a> {
     pub(crate) beat: &'a Heartbeat,
-    /// When it arrived.
-    pub(crate) at: Now,
+    /// When the heartbeat arrived.
+    pub(crate) received_at: Now,
     pub(crate) is_validator: bool,
-    pub(crate) votes: bool,
+    pub(crate) is_voting: bool,
 }
 
-/// The worst that was seen since the last sample, where it is known.
+/// The worst values since the last sample, where they are known.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Worst {
+pub(crate) struct WorstSinceLastSample {
     /// Longest wait for a block.
-    pub(crate) wait_ms: Option<u64>,
+    pub(crate) longest_wait_ms: Option<u64>,
     /// Fewest validators that voted.
-    pub(crate) voting: Option<usize>,
+    pub(crate) fewest_voting: Option<usize>,
 }
 
 /// The counters of a validator, from which rates follow.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
-    at: Now,
+    received_at: Now,
     incarnation: u64,
     height: u64,
     transactions: Option<u64>,
@@ -79,7 +84,7 @@ struct Counters {
 impl Counters {
     fn of(reading: &NodeReading<'_>) -> Self {
         Self {
-            at: reading.at,
+            received_at: reading.received_at,
             incarnation: reading.beat.incarnation,
             height: reading.beat.height.0,
             transactions: reading
@@ -91,11 +96,15 @@ impl Counters {
 
     /// Returns how fast a counter grew since an earlier heartbeat of the same process.
     fn rate(self, before: Self, counter: fn(Self) -> Option<u64>) -> Option<u64> {
-        let elapsed = self.at.checked_sub(before.at)?.as_millis() as u64;
-        let grown = counter(self)?.checked_sub(counter(before)?)?;
-        let scaled = grown.saturating_mul(RATE_SCALE * 1_000);
-        let rate = scaled.checked_div(elapsed);
-        rate.filter(|_| self.incarnation == before.incarnation)
+        let elapsed_ms = self
+            .received_at
+            .checked_sub(before.received_at)?
+            .as_millis() as u64;
+        let increase = counter(self)?.checked_sub(counter(before)?)?;
+        increase
+            .saturating_mul(RATE_SCALE * 1_000)
+            .checked_div(elapsed_ms)
+            .filter(|_| self.incarnation == before.incarnation)
     }
 }
 
@@ -147,15 +156,21 @@ fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
 }
 
 impl Samples {
-    /// Whether the next sample is due. None is taken at the start, when no node has reported yet.
+    /// Returns whether the next sample is due. None is taken at the start, when no node has
+    /// reported yet.
     pub(crate) fn is_due(&self, now: Now) -> bool {
         sample_at(now) > self.chain.newest()
     }
 
     /// Takes a sample of the running nodes.
-    pub(crate) fn take(&mut self, now: Now, readings: &[NodeReading<'_>], worst: Worst) {
+    pub(crate) fn take(
+        &mut self,
+        now: Now,
+        readings: &[NodeReading<'_>],
+        worst: WorstSinceLastSample,
+    ) {
         let sample = sample_at(now);
-        let voters = readings.iter().filter(|reading| reading.votes);
+        let voters = readings.iter().filter(|reading| reading.is_voting);
         let base_fee = median(voters.clone().filter_map(|voter| voter.beat.base_fee));
         let counters = voters.map(|voter| (voter.beat.node_id.clone(), Counters::of(voter)));
         let before = std::mem::replace(&mut self.counters, counters.collect());
@@ -163,18 +178,25 @@ impl Samples {
             let counters = self.counters.iter();
             median(counters.filter_map(|(node, now)| now.rate(*before.get(node)?, counter)))
         };
+
+        let fewest_voting = self
+            .counters
+            .len()
+            .min(worst.fewest_voting.unwrap_or(usize::MAX));
         let chain = [
             rate(|counters| Some(counters.height)),
             rate(|counters| counters.transactions),
-            Some(self.counters.len().min(worst.voting.unwrap_or(usize::MAX)) as u64),
-            worst.wait_ms,
+            Some(fewest_voting as u64),
+            worst.longest_wait_ms,
             base_fee,
             base_fee.map(|wei| wei / MWEI),
         ];
         self.chain.put(sample, chain, CHAIN_ROLLUPS);
 
+        // Forget the nodes that have had no sample for a day.
         self.nodes
             .retain(|_, node| node.series.newest() + SAMPLES_PER_DAY > sample);
+
         // Known nodes come first, so that a new one never displaces a node that runs.
         let mut readings = readings.to_vec();
         readings.sort_by_key(|reading| {
@@ -182,7 +204,7 @@ impl Samples {
             (is_new, !reading.is_validator)
         });
         for reading in &readings {
-            if let Some(node) = self.place_for(reading, sample) {
+            if let Some(node) = self.slot_for(reading, sample) {
                 node.is_validator = reading.is_validator;
                 node.series
                     .put(sample, values_of(reading.beat), NODE_ROLLUPS);
@@ -190,9 +212,10 @@ impl Samples {
         }
     }
 
-    /// Returns the samples of a node. When all places are taken, the node that departed first is dropped. If none has departed,
-    /// only a validator gets a place: that of a node without a seat.
-    fn place_for(&mut self, reading: &NodeReading<'_>, sample: u64) -> Option<&mut NodeSamples> {
+    /// Returns the slot for a node's samples. When all slots are taken, evicts the node that
+    /// departed first. If no node has departed, only a validator gets a slot, by evicting a node
+    /// without a seat.
+    fn slot_for(&mut self, reading: &NodeReading<'_>, sample: u64) -> Option<&mut NodeSamples> {
         let label = &reading.beat.node_id;
         if !self.nodes.contains_key(label) && self.nodes.len() >= MAX_SAMPLED_NODES {
             let rank = |node: &NodeSamples| (node.series.newest(), node.is_validator);
@@ -203,6 +226,7 @@ impl Samples {
             let dropped = dropped.clone();
             self.nodes.remove(&dropped);
         }
+
         let new = || NodeSamples {
             series: Series::new(),
             is_validator: false,
@@ -210,10 +234,12 @@ impl Samples {
         Some(self.nodes.entry(label.clone()).or_insert_with(new))
     }
 
-    /// Returns the labels of the nodes with a sample since this one: validators, other running nodes, then departed ones.
+    /// Returns the labels of the nodes with a sample numbered `since` or later: validators, other
+    /// running nodes, then departed ones.
     fn available(&self, since: u64) -> Vec<NodeId> {
-        let nodes = self.nodes.iter();
-        let mut nodes: Vec<_> = nodes
+        let mut nodes: Vec<_> = self
+            .nodes
+            .iter()
             .filter(|(_, node)| node.series.newest() >= since)
             .collect();
         nodes.sort_by_key(|(label, node)| {
@@ -223,24 +249,25 @@ impl Samples {
         nodes.into_iter().map(|(label, _)| label.clone()).collect()
     }
 
-    /// Returns the series of the chain and of the `wanted` nodes, by default of those that are available first.
+    /// Returns the series of the chain and of the `wanted` nodes. The default is the first nodes in
+    /// the order of [`Self::available`].
     pub(crate) fn shown(
         &self,
         at: ClockReadings,
         range: SampleTimeRange,
         wanted: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
-        let (tier, per_row, count) = match range {
+        let (tier, samples_per_row, row_count) = match range {
             SampleTimeRange::TenMinutes => (Tier::Fine, 1, FINE_ROWS / 6),
             SampleTimeRange::Hour => (Tier::Fine, 1, FINE_ROWS),
-            // The last hour is all that there is.
+            // Less than an hour has been sampled, so the fine rows cover everything.
             _ if self.chain.newest() < FINE_ROWS => (Tier::Fine, 1, FINE_ROWS),
             SampleTimeRange::SixHours => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS / 4),
             SampleTimeRange::Day => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS),
         };
-        let end = self.chain.newest() / per_row + 1;
-        let rows = end.saturating_sub(count)..end;
-        let step_s = per_row * SAMPLE_INTERVAL.as_secs();
+        let end = self.chain.newest() / samples_per_row + 1;
+        let rows = end.saturating_sub(row_count)..end;
+        let step_s = samples_per_row * SAMPLE_INTERVAL.as_secs();
         let age = at.now.saturating_sub(Now::from_secs(rows.start * step_s));
 
         let of_chain = |column| {
@@ -267,10 +294,15 @@ impl Samples {
                 read_p99_ms: values(7, 1),
             }
         };
-        let available = self.available(rows.start * per_row);
+
+        let available = self.available(rows.start * samples_per_row);
         let is_wanted = |label: &&NodeId| wanted.is_none_or(|wanted| wanted.contains(label));
-        let chosen = available.iter().filter(is_wanted).take(MAX_NODES_SHOWN);
-        let chosen = chosen.filter_map(|label| self.nodes.get_key_value(label));
+        let chosen = available
+            .iter()
+            .filter(is_wanted)
+            .take(MAX_NODES_SHOWN)
+            .filter_map(|label| self.nodes.get_key_value(label));
+
         TimeSeriesResponse {
             first_sample_time: rfc3339(at.wall_ms.saturating_sub(age.as_millis() as u64)),
             registry_time: rfc3339(at.wall_ms),

@@ -239,7 +239,7 @@ fn each_way_of_healing_is_one_incident() {
 }
 
 #[test]
-fn planned_work_and_other_nodes_open_none() {
+fn planned_work_and_non_validators_open_no_incident() {
     let drained = ClusterEvent::Stopped {
         node: node(2),
         how: DeliberateStop::Drained,
@@ -285,7 +285,7 @@ fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
     assert_eq!(ended.replacement_nodes, []);
     assert_eq!(log.incidents.awaited(), []);
 
-    log.second += RELAPSE_MS / 1_000;
+    log.second += RELAPSE_WINDOW_MS / 1_000;
     log.extend(crash());
     assert_eq!(log.shown().len(), 2);
 }
@@ -363,7 +363,7 @@ fn a_quorum_that_returns_is_no_recovery() {
 }
 
 #[test]
-fn faults_of_a_running_validator_open_one() {
+fn faults_of_a_running_validator_open_an_incident() {
     let symptom = || NodeVotingFault {
         code: VotingFaultCode::NotVoting,
         description: String::new(),
@@ -395,7 +395,7 @@ fn faults_of_a_running_validator_open_one() {
 }
 
 #[test]
-fn the_log_of_an_earlier_release_has_none() {
+fn the_log_of_an_earlier_release_has_no_incidents() {
     let mut log = Log::of([]);
     log.detects = false;
     log.extend([
@@ -417,7 +417,7 @@ fn incidents_and_their_steps_are_bounded() {
     let mut log = Log::of([silent(1), added(5, 1), spawned(5)]);
     log.extend((100..400).map(spawned));
     for _ in 0..2 * MAX_INCIDENTS {
-        log.second += RELAPSE_MS / 1_000;
+        log.second += RELAPSE_WINDOW_MS / 1_000;
         log.extend([silent(2), voting(2)]);
     }
     for _ in 0..MAX_STEPS {

@@ -8,9 +8,10 @@ use axolotl_common::{
     registry_api::{ClientImpact, Incident, IncidentStage, IncidentStep, Notice, Resolution},
 };
 
-use super::{RELAPSE_MS, fact::Dated, waits::Wait};
+use super::{RELAPSE_WINDOW_MS, fact::TimedEvent, waits::Wait};
 
-/// Most steps of an incident. The detection stays; steps of bystanders are dropped first, then the oldest.
+/// The maximum number of steps in an incident. The detection is always kept. Steps of uninvolved
+/// nodes are dropped first, then the oldest steps.
 pub(super) const MAX_STEPS: usize = 64;
 
 /// The course of one incident.
@@ -20,41 +21,42 @@ pub(crate) struct Timeline {
     cause: Notice,
     detected_ms: u64,
     /// The validators that failed; at most [`MAX_MEMBERS`].
-    nodes: Vec<NodeId>,
-    /// The nodes that took their seats; as many at most.
+    failed_nodes: Vec<NodeId>,
+    /// The nodes that took the failed validators' seats; at most [`MAX_MEMBERS`].
     successors: Vec<NodeId>,
-    /// The node that was last added to take a seat, until one is taken.
-    expected: Option<NodeId>,
+    /// The node that was last added to take a seat, until a seat is taken.
+    expected_successor: Option<NodeId>,
     /// Holders of the affected seats that do not vote, and since when.
-    down: BTreeMap<NodeId, u64>,
+    down_since_ms: BTreeMap<NodeId, u64>,
     /// Includes bystanders: nodes without a seat that started meanwhile, and may become successors.
     steps: Vec<IncidentStep>,
     /// Whether a recovery is under way, which keeps the incident open.
     is_recovering: bool,
-    /// Whether blocks have stopped, likewise.
+    /// Whether blocks have stopped, which also keeps the incident open.
     is_halted: bool,
+    /// Whether a recovery signed its record during the incident.
     is_recovered: bool,
     ended_ms: Option<u64>,
     impact: Option<ClientImpact>,
 }
 
 /// Adds a label to a bounded list, unless it is there.
-fn include(list: &mut Vec<NodeId>, node: &NodeId) {
+fn push_unique(list: &mut Vec<NodeId>, node: &NodeId) {
     if !list.contains(node) && list.len() < MAX_MEMBERS {
         list.push(node.clone());
     }
 }
 
 impl Timeline {
-    pub(super) fn new(cause: Notice, Dated { event, ms }: Dated<'_>) -> Self {
+    pub(super) fn new(cause: Notice, TimedEvent { event, wall_ms }: TimedEvent<'_>) -> Self {
         Self {
             id: event.id,
             cause,
-            detected_ms: ms,
-            nodes: Vec::new(),
+            detected_ms: wall_ms,
+            failed_nodes: Vec::new(),
             successors: Vec::new(),
-            expected: None,
-            down: BTreeMap::new(),
+            expected_successor: None,
+            down_since_ms: BTreeMap::new(),
             steps: Vec::new(),
             is_recovering: false,
             is_halted: false,
@@ -78,7 +80,7 @@ impl Timeline {
 
     /// Returns the validators that failed.
     pub(crate) fn nodes(&self) -> &[NodeId] {
-        &self.nodes
+        &self.failed_nodes
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -93,43 +95,48 @@ impl Timeline {
         self.is_recovering || self.is_halted
     }
 
-    /// Whether the incident waits for this validator to vote.
+    /// Returns whether the incident waits for this validator to vote.
     pub(super) fn awaits(&self, node: &NodeId) -> bool {
-        self.down.contains_key(node)
+        self.down_since_ms.contains_key(node)
     }
 
-    /// Whether another failure of this validator belongs to this incident.
-    pub(super) fn relapses(&self, node: &NodeId, ms: u64) -> bool {
-        let is_recent = |ended: u64| ms.saturating_sub(ended) < RELAPSE_MS;
-        !self.is_recovered && self.nodes.contains(node) && self.ended_ms.is_none_or(is_recent)
+    /// Returns whether another failure of this validator belongs to this incident.
+    pub(super) fn relapses(&self, node: &NodeId, wall_ms: u64) -> bool {
+        let is_recent = |ended: u64| wall_ms.saturating_sub(ended) < RELAPSE_WINDOW_MS;
+        !self.is_recovered
+            && self.failed_nodes.contains(node)
+            && self.ended_ms.is_none_or(is_recent)
     }
 
     fn last_stage(&self, node: &NodeId) -> Option<IncidentStage> {
-        let mut steps = self.steps.iter();
-        let last = steps.rfind(|step| step.node.as_ref() == Some(node));
-        last.map(|step| step.stage)
+        self.steps
+            .iter()
+            .rfind(|step| step.node.as_ref() == Some(node))
+            .map(|step| step.stage)
     }
 
-    /// Whether nothing has happened to a validator since its failure.
+    /// Returns whether nothing has happened to a validator since its failure.
     pub(super) fn is_just_detected(&self, node: &NodeId) -> bool {
         self.last_stage(node) == Some(IncidentStage::Detected)
     }
 
-    /// Whether a node has started during the incident, and has not caught up yet.
+    /// Returns whether a node has started during the incident, and has not caught up yet.
     pub(super) fn is_syncing(&self, node: &NodeId) -> bool {
         self.last_stage(node) == Some(IncidentStage::Started)
     }
 
     fn has_started(&self, node: &NodeId) -> bool {
-        let mut steps = self.steps.iter();
-        steps.any(|step| step.stage == IncidentStage::Started && step.node.as_ref() == Some(node))
+        self.steps
+            .iter()
+            .any(|step| step.stage == IncidentStage::Started && step.node.as_ref() == Some(node))
     }
 
+    /// Returns whether a step is about the whole chain, a failed validator or a successor.
     fn concerns(&self, step: &IncidentStep) -> bool {
         step.node.as_ref().is_none_or(|node| {
-            self.nodes.contains(node)
+            self.failed_nodes.contains(node)
                 || self.successors.contains(node)
-                || self.expected.as_ref() == Some(node)
+                || self.expected_successor.as_ref() == Some(node)
         })
     }
 
@@ -137,7 +144,7 @@ impl Timeline {
         &mut self,
         stage: IncidentStage,
         node: Option<&NodeId>,
-        Dated { event, .. }: Dated<'_>,
+        TimedEvent { event, .. }: TimedEvent<'_>,
     ) {
         self.steps.push(IncidentStep {
             stage,
@@ -145,79 +152,90 @@ impl Timeline {
             node: node.cloned(),
             event_id: event.id,
         });
+
+        // Without a bystander, drop the step at index 1: the oldest after the detection.
         while self.steps.len() > MAX_STEPS {
             let bystander = self.steps.iter().position(|step| !self.concerns(step));
             self.steps.remove(bystander.unwrap_or(1));
         }
     }
 
-    pub(super) fn failed(&mut self, node: NodeId, event: Dated<'_>) {
-        (self.ended_ms, self.impact) = (None, None);
-        include(&mut self.nodes, &node);
+    pub(super) fn failed(&mut self, node: NodeId, event: TimedEvent<'_>) {
+        // A relapse reopens the incident.
+        self.ended_ms = None;
+        self.impact = None;
+
+        push_unique(&mut self.failed_nodes, &node);
         self.push(IncidentStage::Detected, Some(&node), event);
-        self.down.entry(node).or_insert(event.ms);
+        self.down_since_ms.entry(node).or_insert(event.wall_ms);
     }
 
-    pub(super) fn reached(&mut self, node: &NodeId, stage: IncidentStage, event: Dated<'_>) {
+    pub(super) fn reached(&mut self, node: &NodeId, stage: IncidentStage, event: TimedEvent<'_>) {
         // One start has several events.
         if self.last_stage(node) != Some(stage) {
             self.push(stage, Some(node), event);
         }
         if stage == IncidentStage::Voting {
-            self.down.remove(node);
+            self.down_since_ms.remove(node);
         }
     }
 
-    pub(super) fn expect(&mut self, node: NodeId) {
-        self.expected = Some(node);
+    pub(super) fn expect_successor(&mut self, node: NodeId) {
+        self.expected_successor = Some(node);
     }
 
-    /// Handles a change of the validators. Returns for how long each replaced one had been down.
+    /// Handles a change of the validators. Returns for how long each replaced validator had been
+    /// down.
     pub(super) fn seated(
         &mut self,
         gone: &[NodeId],
         new: &[NodeId],
-        event: Dated<'_>,
+        event: TimedEvent<'_>,
     ) -> Vec<Duration> {
-        let since = gone.iter().filter_map(|node| self.down.remove(node));
-        let took = since.map(|since| Duration::from_millis(event.ms.saturating_sub(since)));
-        let took: Vec<Duration> = took.collect();
+        let downtimes: Vec<Duration> = gone
+            .iter()
+            .filter_map(|node| self.down_since_ms.remove(node))
+            .map(|since_ms| Duration::from_millis(event.wall_ms.saturating_sub(since_ms)))
+            .collect();
+
         // A recovery may replace validators before their silence is noticed.
-        if std::mem::take(&mut self.is_recovering) || !took.is_empty() {
-            self.expected = None;
-            gone.iter().for_each(|node| include(&mut self.nodes, node));
+        if std::mem::take(&mut self.is_recovering) || !downtimes.is_empty() {
+            self.expected_successor = None;
+            gone.iter()
+                .for_each(|node| push_unique(&mut self.failed_nodes, node));
             for node in new {
-                include(&mut self.successors, node);
-                self.down.insert(node.clone(), event.ms);
+                push_unique(&mut self.successors, node);
+                self.down_since_ms.insert(node.clone(), event.wall_ms);
             }
             self.push(IncidentStage::Seated, None, event);
         }
-        took
+        downtimes
     }
 
-    /// Takes in a later incident.
+    /// Merges a later incident into this one.
     pub(super) fn merge(mut self, other: Self) -> Self {
-        for node in &other.nodes {
-            include(&mut self.nodes, node);
+        for node in &other.failed_nodes {
+            push_unique(&mut self.failed_nodes, node);
         }
         for node in &other.successors {
-            include(&mut self.successors, node);
+            push_unique(&mut self.successors, node);
         }
-        self.down.extend(other.down);
+        self.down_since_ms.extend(other.down_since_ms);
         self.is_recovering |= other.is_recovering;
         self.is_halted |= other.is_halted;
+
         self.steps.extend(other.steps);
         self.steps.sort_by_key(|step| step.event_id);
         self.steps.dedup();
         self
     }
 
-    pub(super) fn quorum_lost(&mut self, event: Dated<'_>) {
+    pub(super) fn quorum_lost(&mut self, event: TimedEvent<'_>) {
         self.is_recovering = true;
         self.push(IncidentStage::QuorumLost, None, event);
     }
 
-    pub(super) fn halted(&mut self, event: Dated<'_>) {
+    pub(super) fn halted(&mut self, event: TimedEvent<'_>) {
         self.is_halted = true;
         self.push(IncidentStage::Halted, None, event);
     }
@@ -231,14 +249,14 @@ impl Timeline {
     }
 
     /// Records that no recovery is under way any more.
-    pub(super) fn release(&mut self) {
+    pub(super) fn recovery_ended(&mut self) {
         self.is_recovering = false;
     }
 
-    pub(super) fn end_if_healed(&mut self, ms: u64) {
-        if self.down.is_empty() && !self.is_outage() {
-            self.ended_ms = Some(ms);
-            self.expected = None;
+    pub(super) fn end_if_healed(&mut self, wall_ms: u64) {
+        if self.down_since_ms.is_empty() && !self.is_outage() {
+            self.ended_ms = Some(wall_ms);
+            self.expected_successor = None;
         }
     }
 
@@ -251,25 +269,36 @@ impl Timeline {
 
     /// Returns the nodes that are to catch up, then those that are to vote.
     pub(super) fn next_steps(&self) -> impl Iterator<Item = (NodeId, IncidentStage)> {
-        let nodes = self.steps.iter().filter_map(|step| step.node.as_ref());
-        let syncing = nodes.filter(|node| self.is_syncing(node));
-        let syncing = syncing.map(|node| (node.clone(), IncidentStage::Synced));
-        let down = self.down.keys();
-        syncing.chain(down.map(|node| (node.clone(), IncidentStage::Voting)))
+        let to_sync = self
+            .steps
+            .iter()
+            .filter_map(|step| step.node.as_ref())
+            .filter(|node| self.is_syncing(node))
+            .map(|node| (node.clone(), IncidentStage::Synced));
+        let to_vote = self
+            .down_since_ms
+            .keys()
+            .map(|node| (node.clone(), IncidentStage::Voting));
+        to_sync.chain(to_vote)
     }
 
     fn resolution(&self) -> Resolution {
         let any_started = |nodes: &[NodeId]| nodes.iter().any(|node| self.has_started(node));
-        let mut stages = self.steps.iter().map(|step| step.stage);
+        let has_set_changed = || {
+            self.steps
+                .iter()
+                .any(|step| step.stage == IncidentStage::Seated)
+        };
+
         if self.is_recovered {
             Resolution::Recovery
         } else if any_started(&self.successors) {
             Resolution::Replacement
         } else if !self.successors.is_empty() {
             Resolution::Spare
-        } else if stages.any(|stage| stage == IncidentStage::Seated) {
+        } else if has_set_changed() {
             Resolution::Removal
-        } else if any_started(&self.nodes) {
+        } else if any_started(&self.failed_nodes) {
             Resolution::Restart
         } else {
             Resolution::Return
@@ -282,16 +311,18 @@ impl Timeline {
         Incident {
             id: self.id,
             cause: self.cause.clone(),
-            failed_nodes: self.nodes.clone(),
+            failed_nodes: self.failed_nodes.clone(),
             replacement_nodes: self
                 .successors
                 .iter()
-                .chain(&self.expected)
+                .chain(&self.expected_successor)
                 .cloned()
                 .collect(),
             steps: steps.cloned().collect(),
             resolution: self.ended_ms.map(|_| self.resolution()),
-            duration_ms: self.ended_ms.map(|ms| ms.saturating_sub(self.detected_ms)),
+            duration_ms: self
+                .ended_ms
+                .map(|wall_ms| wall_ms.saturating_sub(self.detected_ms)),
             impact: self.impact.or(so_far),
         }
     }

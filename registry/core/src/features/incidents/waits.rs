@@ -1,18 +1,19 @@
 //! How long transactions waited for a block, as validators report it in their heartbeats.
 //!
-//! Each heartbeat covers the time since the previous one. A validator is a *witness* for a period only if none of its heartbeats
-//! since before that period is missing, so a gap is never mistaken for a time without waits.
+//! Each heartbeat covers the time since the previous one. A validator is a *witness* for a period
+//! only if none of its heartbeats since before that period is missing, so a gap is never mistaken
+//! for a time without waits.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use axolotl_common::{NodeId, registry_api::Heartbeat};
 
-/// How long reports are kept, milliseconds. A silent validator is detected 15 s after the stall that it caused.
-pub(crate) const KEPT_MS: u64 = 60_000;
+/// How long reports are kept. A silent validator is detected 15 s after the stall that it caused.
+pub(crate) const REPORT_TTL_MS: u64 = 60_000;
 /// Reports that arrive within this time share one entry.
-const MERGE_MS: u64 = 1_000;
+const MERGE_WINDOW_MS: u64 = 1_000;
 /// Most entries of one validator, even if the clock is set back.
-const MAX_ENTRIES: usize = (KEPT_MS / MERGE_MS) as usize + 1;
+const MAX_ENTRIES: usize = (REPORT_TTL_MS / MERGE_WINDOW_MS) as usize + 1;
 
 /// The longest wait of a period, milliseconds; `None` if no transaction was pending.
 pub(crate) type Wait = Option<u32>;
@@ -27,25 +28,27 @@ pub(crate) fn median<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
 
 /// Consecutive heartbeats of one validator. Times are wall-clock milliseconds.
 #[derive(Debug)]
-pub(crate) struct Run {
+pub(crate) struct HeartbeatRun {
     /// Arrival of the first heartbeat.
     pub(crate) first_ms: u64,
-    /// Arrival of the last one.
+    /// Arrival of the last heartbeat.
     pub(crate) last_ms: u64,
-    /// Incarnation and sequence number of the last one.
-    position: (u64, u64),
-    entries: VecDeque<Entry>,
+    /// Incarnation and sequence number of the last heartbeat.
+    last_position: (u64, u64),
+    entries: VecDeque<WaitEntry>,
 }
 
+/// The longest wait in the reports that arrived from `first_ms` to `last_ms`.
 #[derive(Debug)]
-struct Entry {
+struct WaitEntry {
     first_ms: u64,
     last_ms: u64,
     wait: Wait,
 }
 
-impl Run {
-    /// Returns the longest wait in the reports that arrived after `since_ms`; `None` if there is no such report.
+impl HeartbeatRun {
+    /// Returns the longest wait in the reports that arrived after `since_ms`; `None` if there is no
+    /// such report.
     pub(crate) fn longest_after(&self, since_ms: u64) -> Option<Wait> {
         let newer = self.entries.iter().filter(|entry| entry.last_ms > since_ms);
         newer.map(|entry| entry.wait).max()
@@ -55,35 +58,39 @@ impl Run {
 /// The recent reports of the validators.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    runs: BTreeMap<NodeId, Run>,
+    runs: BTreeMap<NodeId, HeartbeatRun>,
 }
 
 impl Waits {
     /// Returns the current run of each validator that reports.
-    pub(crate) fn runs(&self) -> &BTreeMap<NodeId, Run> {
+    pub(crate) fn runs(&self) -> &BTreeMap<NodeId, HeartbeatRun> {
         &self.runs
     }
 
     /// Records a validator's heartbeat, and forgets validators that no longer report.
     pub(crate) fn record(&mut self, wall_ms: u64, beat: &Heartbeat) {
-        let is_recent = |at: u64| wall_ms.abs_diff(at) <= KEPT_MS;
+        let is_recent = |at: u64| wall_ms.abs_diff(at) <= REPORT_TTL_MS;
         self.runs.retain(|_, run| is_recent(run.last_ms));
-        let before = self.runs.remove(&beat.node_id);
+
+        let previous_run = self.runs.remove(&beat.node_id);
         let Some(report) = beat.commit_stats else {
             return;
         };
-        let previous = (beat.incarnation, beat.sequence_number.saturating_sub(1));
-        let (first_ms, mut entries) = match before {
-            Some(run) if run.position == previous => (run.first_ms, run.entries),
+
+        // A missed heartbeat or a restart of the validator starts a new run.
+        let previous_position = (beat.incarnation, beat.sequence_number.saturating_sub(1));
+        let (first_ms, mut entries) = match previous_run {
+            Some(run) if run.last_position == previous_position => (run.first_ms, run.entries),
             _ => (wall_ms, VecDeque::new()),
         };
+
         entries.retain(|entry| is_recent(entry.last_ms));
         match entries.back_mut() {
-            Some(entry) if wall_ms.abs_diff(entry.first_ms) < MERGE_MS => {
+            Some(entry) if wall_ms.abs_diff(entry.first_ms) < MERGE_WINDOW_MS => {
                 entry.last_ms = wall_ms;
                 entry.wait = entry.wait.max(report.longest_wait_for_block_ms);
             }
-            _ => entries.push_back(Entry {
+            _ => entries.push_back(WaitEntry {
                 first_ms: wall_ms,
                 last_ms: wall_ms,
                 wait: report.longest_wait_for_block_ms,
@@ -92,28 +99,31 @@ impl Waits {
         if entries.len() > MAX_ENTRIES {
             entries.pop_front();
         }
-        let run = Run {
+
+        let run = HeartbeatRun {
             first_ms,
             last_ms: wall_ms,
-            position: (beat.incarnation, beat.sequence_number),
+            last_position: (beat.incarnation, beat.sequence_number),
             entries,
         };
         self.runs.insert(beat.node_id.clone(), run);
     }
 }
 
-/// Measures the longest wait from one moment on, for however long.
+/// Measures the longest wait since a given moment, over a period of any length.
 #[derive(Debug)]
 pub(crate) struct WaitMeter {
     since_ms: u64,
-    longest: BTreeMap<NodeId, Wait>,
+    longest_by_witness: BTreeMap<NodeId, Wait>,
 }
 
 impl WaitMeter {
-    /// Starts at a moment that lies at most [`KEPT_MS`] in the past.
+    /// Starts at a moment that lies at most [`REPORT_TTL_MS`] in the past.
     pub(crate) fn new(since_ms: u64, waits: &Waits) -> Self {
-        let longest = BTreeMap::new();
-        let mut meter = Self { since_ms, longest };
+        let mut meter = Self {
+            since_ms,
+            longest_by_witness: BTreeMap::new(),
+        };
         waits.runs.keys().for_each(|node| meter.update(waits, node));
         meter
     }
@@ -123,10 +133,13 @@ impl WaitMeter {
         let run = waits.runs.get(node);
         match run.filter(|run| run.first_ms <= self.since_ms) {
             Some(run) => {
-                let longest = self.longest.entry(node.clone()).or_default();
+                let longest = self.longest_by_witness.entry(node.clone()).or_default();
                 *longest = (*longest).max(run.longest_after(self.since_ms).flatten());
             }
-            None => drop(self.longest.remove(node)),
+            // The validator's reports do not cover the whole period, so it is not a witness.
+            None => {
+                self.longest_by_witness.remove(node);
+            }
         }
     }
 
@@ -136,8 +149,9 @@ impl WaitMeter {
         waits: &'a Waits,
         excluded: &'a [NodeId],
     ) -> impl Iterator<Item = (Wait, u64)> + 'a {
-        let others = self.longest.iter();
-        let others = others.filter(|(node, _)| !excluded.contains(node));
-        others.filter_map(|(node, wait)| Some((*wait, waits.runs.get(node)?.last_ms)))
+        self.longest_by_witness
+            .iter()
+            .filter(|(node, _)| !excluded.contains(node))
+            .filter_map(|(node, wait)| Some((*wait, waits.runs.get(node)?.last_ms)))
     }
 }

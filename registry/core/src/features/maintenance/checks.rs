@@ -1,7 +1,7 @@
-//! Whether a zone may be reserved, whether it can go now, and whether it is back.
+//! Whether a zone may be reserved, whether it can be switched off now, and whether it is back.
 //!
-//! The last two rest only on heartbeats and probes that are newer than the operator's request: a machine that has just been
-//! switched off looks healthy for some seconds.
+//! The last two checks rely only on heartbeats and probes that are newer than the operator's
+//! request: a machine that has just been switched off looks healthy for some seconds.
 
 use axolotl_common::{
     NodeId, Zone,
@@ -9,7 +9,7 @@ use axolotl_common::{
 };
 
 use super::{
-    evacuation::{movable, next_move},
+    evacuation::{movable_seat_count, next_move},
     types::{MaintenanceRefusal, MaintenanceWait, Reservation},
 };
 use crate::{
@@ -51,38 +51,41 @@ fn blocked(why: impl Into<Notice>) -> MaintenanceRefusal {
     MaintenanceRefusal::MaintenanceBlocked { why }
 }
 
-/// Returns the voting members of etcd that may be in a zone: those on its hosts, or else all whose place is unknown.
+/// Returns the voting members of etcd that may be in a zone: the members on its hosts or, if there
+/// are none, all members whose zone is unknown.
 pub(crate) fn store_members<'a>(
     state: &KernelState,
     control: &'a ControlPlane,
     zone: &Zone,
 ) -> Vec<&'a EtcdMember> {
-    let placed = |place: Option<&Zone>| -> Vec<&'a EtcdMember> {
+    let voters_in = |wanted_zone: Option<&Zone>| -> Vec<&'a EtcdMember> {
         let voters = control.etcd_members.iter().filter(|member| member.is_voter);
         voters
-            .filter(|member| zone_at(state, &member.peer_url).as_ref() == place)
+            .filter(|member| zone_at(state, &member.peer_url).as_ref() == wanted_zone)
             .collect()
     };
-    let inside = placed(Some(zone));
+    let inside = voters_in(Some(zone));
     if inside.is_empty() {
-        placed(None)
+        voters_in(None)
     } else {
         inside
     }
 }
 
 impl ZoneCheck<'_> {
-    /// Returns how many seats must leave a zone that is reserved for this long, or why it cannot be.
+    /// Returns how many seats must leave a zone that is reserved for `duration_s`, or why the zone
+    /// cannot be reserved.
     pub(crate) fn admit(&self, zone: &Zone, duration_s: u64) -> Result<usize, MaintenanceRefusal> {
         let cluster = self.cluster;
         if let Some(other) = cluster
             .maintenance
             .in_force()
-            .filter(|one| one.zone != *zone)
+            .filter(|reservation| reservation.zone != *zone)
         {
             let zone = other.zone.clone();
             return Err(MaintenanceRefusal::ZoneReserved { zone });
         }
+
         let is_known = cluster.maintenance.in_force().is_some()
             || cluster.kernel.rules.zones.contains(zone)
             || cluster
@@ -94,6 +97,8 @@ impl ZoneCheck<'_> {
         if !is_known {
             return Err(MaintenanceRefusal::UnknownZone { zone: zone.clone() });
         }
+
+        // Each move waits for the change delay, and all must finish before the reservation expires.
         let moves = self.check(zone)?;
         let delay_s = self.change_delay_s() * moves as u64;
         if delay_s >= duration_s {
@@ -115,58 +120,66 @@ impl ZoneCheck<'_> {
     }
 
     /// Returns why the reserved zone must not be switched off yet.
-    pub(crate) fn before_departure(&self, reservation: &Reservation) -> Option<Notice> {
+    pub(crate) fn departure_blocker(&self, reservation: &Reservation) -> Option<Notice> {
         let zone = &reservation.zone;
         let moves = match self.check(zone) {
             Ok(_) if mutant!(ZoneLeavesEarly) => return None,
             Ok(moves) => moves,
             Err(refusal) => return Some(Notice::from(&refusal)),
         };
+
+        let are_seats_moving = moves > 0 || next_move(&self.deployment.observed).is_some();
         let wait = self
             .pending_epoch()
-            .or(
-                (moves > 0 || next_move(&self.deployment.observed).is_some())
-                    .then_some(MaintenanceWait::SeatsMoving),
-            )
+            .or(are_seats_moving.then_some(MaintenanceWait::SeatsMoving))
             .or_else(|| self.missing_voters(|seat| !seat.is_in(zone)))
-            .or_else(|| self.unprobed(reservation));
+            .or_else(|| self.missing_etcd_probe(reservation));
         wait.as_ref().map(Notice::from)
     }
 
-    /// Returns what is not back of the reserved zone.
-    pub(crate) fn before_release(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
-        let (cluster, zone) = (self.cluster, &reservation.zone);
+    /// Returns which part of the reserved zone has not returned yet.
+    pub(crate) fn release_blocker(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+        let cluster = self.cluster;
+        let zone = &reservation.zone;
+
         let living = self.living(zone);
-        let awaited = cluster.kernel.nodes.all().values().filter(|node| {
-            let label = &node.record.label;
-            (reservation.nodes.contains(label) || living.contains(label))
-                && cluster.kernel.is_trusted(&node.record)
-                && cluster.kernel.is_expected_back(node)
-        });
-        let awaited: Vec<&Node> = awaited.collect();
+        let awaited: Vec<&Node> = cluster
+            .kernel
+            .nodes
+            .all()
+            .values()
+            .filter(|node| {
+                let label = &node.record.label;
+                (reservation.nodes.contains(label) || living.contains(label))
+                    && cluster.kernel.is_trusted(&node.record)
+                    && cluster.kernel.is_expected_back(node)
+            })
+            .collect();
         let away = awaited.iter().filter(|node| !self.is_back(node));
         let nodes: Vec<NodeId> = away.map(|node| node.record.label.clone()).collect();
         if !nodes.is_empty() {
             return Some(MaintenanceWait::NodesAway { nodes });
         }
+
         let members = store_members(&cluster.kernel, self.control, zone);
         if let Some(down) = members.iter().find(|member| member.is_down()) {
             let member = down.name.clone();
             return Some(MaintenanceWait::StoreMemberAway { member });
         }
-        // No call removes a replica. It is given up with the zone's nodes, or at the expiry.
-        if self.control.replicas.len() < reservation.replicas
-            && !awaited.is_empty()
-            && !reservation.expired
-        {
+
+        // No API call removes a registry replica. Stop waiting for a missing replica once none of
+        // the zone's nodes is expected back, or once the reservation expires.
+        let is_replica_missing = self.control.replicas.len() < reservation.replicas;
+        if is_replica_missing && !awaited.is_empty() && !reservation.expired {
             return Some(MaintenanceWait::ReplicaAway);
         }
+
         self.missing_voters(|_| true)
-            .or_else(|| self.unprobed(reservation))
+            .or_else(|| self.missing_etcd_probe(reservation))
     }
 
     /// Returns what keeps the maintenance from ending.
-    pub(crate) fn before_end(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+    pub(crate) fn end_blocker(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
         let desired = snapshot::desired(&self.cluster.kernel);
         let limits = spare_reports::limits(
             self.cluster,
@@ -175,12 +188,13 @@ impl ZoneCheck<'_> {
             self.now,
         );
         let is_unsettled = spares::is_unsettled(&desired, &self.deployment.observed, limits);
-        self.before_release(reservation)
+        self.release_blocker(reservation)
             .or_else(|| self.pending_epoch())
             .or(is_unsettled.then_some(MaintenanceWait::SeatsMoving))
     }
 
-    /// Returns how many seats must leave a zone, or why it cannot go even then.
+    /// Returns how many seats must leave a zone, or why the zone cannot be switched off even after
+    /// they have moved.
     fn check(&self, zone: &Zone) -> Result<usize, MaintenanceRefusal> {
         if self.is_starting() {
             return Err(MaintenanceRefusal::AwaitingHeartbeats);
@@ -189,59 +203,75 @@ impl ZoneCheck<'_> {
         if let Some(inhibitor) = self.inhibitor() {
             return Err(blocked(&inhibitor));
         }
-        // One that was requested during the maintenance waits for its end.
-        let upgrades = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
+
+        // An upgrade that was requested during the maintenance waits for the maintenance to end, so
+        // it is no obstacle.
+        let is_upgrading = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
             rollout.turn.is_some()
                 || (rollout.phase.is_active() && observed.zone_cordon.as_ref().is_none())
         });
-        if upgrades {
+        if is_upgrading {
             return Err(blocked(&MaintenanceWait::UpgradeUnderWay));
         }
+
         self.check_control_plane(zone)?;
+
         let moves = shortfall(observed, zone);
         let additions = self.deployment.additions(Outage::Zone(Some(zone)));
-        let possible = movable(observed, zone, additions);
+        let possible = movable_seat_count(observed, zone, additions);
         if possible < moves {
             return Err(MaintenanceRefusal::SeatsCannotMove { moves, possible });
         }
 
-        let left = observed
+        let seats_outside = observed
             .seats
             .iter()
-            .filter(|seat| !seat.is_in(zone) && !seat.condition.is_lost());
-        let (left, quorum) = (left.count(), observed.current_quorum());
+            .filter(|seat| !seat.is_in(zone) && !seat.condition.is_lost())
+            .count();
+        let quorum = observed.current_quorum();
 
         // A lost seat can wait for its owner for days, so the zone's seats must make up for it.
         let moves = match observed.owners {
-            Some(_) => moves.max(quorum.saturating_sub(left).min(possible)),
+            Some(_) => moves.max(quorum.saturating_sub(seats_outside).min(possible)),
             None => moves,
         };
         if moves > 0 && observed.awaits_approval() {
             return Err(blocked(&MaintenanceWait::ProposalOpen));
         }
 
-        let voting = left + moves;
+        let voting = seats_outside + moves;
         if voting < quorum {
             return Err(blocked(&MaintenanceWait::VotersMissing { voting, quorum }));
         }
         Ok(moves)
     }
 
+    /// Checks that a quorum of etcd and a registry replica remain without the zone.
     fn check_control_plane(&self, zone: &Zone) -> Result<(), MaintenanceRefusal> {
-        let (cluster, control) = (self.cluster, self.control);
+        let cluster = self.cluster;
+        let control = self.control;
         if control.replicas.is_empty() {
             return Ok(());
         }
+
         let is_inside = |url: &str| zone_at(&cluster.kernel, url).as_ref() == Some(zone);
         let is_up = |member: &EtcdMember| member.is_voter && member.health == EtcdMemberHealth::Up;
-        let suspects = store_members(&cluster.kernel, control, zone);
-        let mut lost = suspects.iter().filter(|member| is_up(member)).count();
-        if !suspects.iter().any(|member| is_inside(&member.peer_url)) {
-            // One of the members of unknown place is assumed to go with the zone, unless it has gone already.
+        let members_at_risk = store_members(&cluster.kernel, control, zone);
+        let mut lost = members_at_risk
+            .iter()
+            .filter(|member| is_up(member))
+            .count();
+        if !members_at_risk
+            .iter()
+            .any(|member| is_inside(&member.peer_url))
+        {
+            // No member is known to be in the zone. Assume that one of the members whose zone is
+            // unknown goes down with it, unless the zone is already switched off.
             let is_off = excused_nodes(&cluster.kernel).next().is_some()
                 && excused_nodes(&cluster.kernel).all(|node| !self.is_heard(node));
             lost = lost.min(usize::from(!is_off));
         }
+
         let left = control
             .etcd_members
             .iter()
@@ -252,7 +282,12 @@ impl ZoneCheck<'_> {
         if left < needed {
             return Err(MaintenanceRefusal::StoreNeedsZone { left, needed });
         }
-        if control.replicas.iter().all(|one| is_inside(&one.url)) {
+
+        if control
+            .replicas
+            .iter()
+            .all(|replica| is_inside(&replica.url))
+        {
             return Err(MaintenanceRefusal::RegistryNeedsZone);
         }
         Ok(())
@@ -264,41 +299,47 @@ impl ZoneCheck<'_> {
             .deployment
             .permits
             .lasting_refusal(AutomaticOperation::ChangeValidators);
-        let recovers = self.deployment.observed.recovery.is_some();
+        let is_recovering = self.deployment.observed.recovery.is_some();
         lasting
             .cloned()
-            .or(recovers.then_some(Inhibitor::Recovering))
+            .or(is_recovering.then_some(Inhibitor::Recovering))
     }
 
-    /// Whether this process is too young to tell a failure from a report that has yet to come.
+    /// Returns whether this process is too young to tell a failure from a report that has yet to
+    /// come.
     fn is_starting(&self) -> bool {
-        let (cluster, control) = (self.cluster, self.control);
+        let cluster = self.cluster;
+        let control = self.control;
         let is_unheard = |node: &Node| {
             self.health(node) == Some(NodeState::Starting)
                 && cluster.kernel.is_trusted(&node.record)
                 && !cluster.kernel.is_cordoned(&node.record.label)
         };
-        self.now < cluster.kernel.rules.timings.unhealthy_after
+
+        let is_young = self.now < cluster.kernel.rules.timings.unhealthy_after;
+        let awaits_etcd_probe = !control.replicas.is_empty() && control.etcd_members.is_empty();
+        is_young
             && (self.inhibitor().is_some()
-                || (!control.replicas.is_empty() && control.etcd_members.is_empty())
+                || awaits_etcd_probe
                 || cluster.kernel.nodes.all().values().any(is_unheard))
     }
 
-    /// Returns the record that may change the validators at any moment.
+    /// Returns a wait if a pending record may change the validators at any moment.
     fn pending_epoch(&self) -> Option<MaintenanceWait> {
         let observed = &self.deployment.observed;
         let pending = observed.pending_change.as_ref()?;
-        let is_same = observed
+        let has_same_members = observed
             .seats
             .iter()
             .map(|seat| &seat.member)
             .eq(&pending.members);
-        (!is_same && !observed.awaits_approval()).then(|| MaintenanceWait::EpochPending {
+        (!has_same_members && !observed.awaits_approval()).then(|| MaintenanceWait::EpochPending {
             epoch: pending.epoch,
             delay_s: self.change_delay_s(),
         })
     }
 
+    /// Returns a wait unless a quorum of the seats that `counts` selects is known to vote.
     fn missing_voters(&self, counts: impl Fn(&Seat) -> bool) -> Option<MaintenanceWait> {
         let observed = &self.deployment.observed;
         let voters = observed.seats.iter().filter(|seat| {
@@ -307,13 +348,16 @@ impl ZoneCheck<'_> {
                 && seat.condition.is_voting()
                 && node.is_some_and(|node| self.is_current(node))
         });
-        let (voting, quorum) = (voters.count(), observed.current_quorum());
+        let voting = voters.count();
+        let quorum = observed.current_quorum();
         (voting < quorum).then_some(MaintenanceWait::VotersMissing { voting, quorum })
     }
 
-    fn unprobed(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
+    /// Returns a wait if the store is in etcd, and etcd has not been probed since the request.
+    fn missing_etcd_probe(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
         let control = self.control;
-        // A new term has not listed its replicas yet. After that, none means that the store has left etcd.
+        // A registry that has just become active has not listed the replicas yet. Later, an empty
+        // list means that the store has moved out of etcd.
         let is_young = self.now < self.cluster.kernel.rules.timings.unhealthy_after;
         let uses_etcd = !control.replicas.is_empty() || (reservation.replicas > 0 && is_young);
         let is_probed = !control.etcd_members.is_empty()
@@ -345,7 +389,8 @@ impl ZoneCheck<'_> {
             .is_some_and(|at| self.cluster.kernel.rules.is_recent(at, self.now))
     }
 
-    /// Whether a node has reported since the request that it is at the head, in the epoch in force.
+    /// Returns whether a node has reported since the request that it is at the head, in the epoch
+    /// in force.
     fn is_current(&self, node: &Node) -> bool {
         let epoch = self
             .cluster
@@ -364,13 +409,19 @@ impl ZoneCheck<'_> {
                 })
     }
 
-    /// Whether a node votes, or could take a seat at once.
+    /// Returns whether a node votes, or could take a seat at once.
     fn is_back(&self, node: &Node) -> bool {
-        let mut seats = self.deployment.observed.seats.iter();
-        self.is_current(node)
-            && match seats.find(|seat| seat.member.public_key == node.record.public_key) {
-                Some(seat) => seat.condition.is_voting(),
-                None => candidates::stage(node, self.health(node)) == CandidateStage::Ready,
-            }
+        if !self.is_current(node) {
+            return false;
+        }
+
+        let seats = &self.deployment.observed.seats;
+        match seats
+            .iter()
+            .find(|seat| seat.member.public_key == node.record.public_key)
+        {
+            Some(seat) => seat.condition.is_voting(),
+            None => candidates::stage(node, self.health(node)) == CandidateStage::Ready,
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Moves seats out of a reserved zone.
 //!
-//! Nodes are added only for a quorum in the other zones, but every ready spare takes a seat: once the quorum is lost, an idle one is of no use.
+//! Nodes are added only for a quorum in the other zones, but every ready spare takes a seat: once
+//! the quorum is lost, an idle spare is of no use.
 
 use std::cmp::Reverse;
 
@@ -19,13 +20,14 @@ use crate::{
     },
 };
 
-/// Whether only an archive may take this seat: without it, a managed node is removed in the end.
+/// Returns whether only an archive node may take this seat. That is so if a managed archive node
+/// holds it, because a managed node without a seat is eventually removed.
 fn needs_archive(observed: &ObservedCluster, seat: &Seat) -> bool {
     seat.instance_label.is_some() && observed.archive_nodes.contains(&seat.member.node_id)
 }
 
-/// Returns the seats of a zone in the order in which they leave, each with a spare elsewhere if one is left. The leader leaves
-/// before followers, so that switching the zone off costs no round.
+/// Returns the seats of a zone in the order in which they leave, each with a spare elsewhere if one
+/// is left. The leader leaves before followers, so that switching the zone off costs no round.
 fn successors<'a>(
     observed: &'a ObservedCluster,
     zone: &Zone,
@@ -45,6 +47,7 @@ fn successors<'a>(
         !is_stuck && spare.zone.as_ref() != Some(zone)
     };
     let mut spares: Vec<&Candidate> = observed.candidates.iter().filter(is_usable).collect();
+
     let mut seats: Vec<&Seat> = observed
         .seats
         .iter()
@@ -57,25 +60,30 @@ fn successors<'a>(
             Reverse(seat.node_number),
         )
     });
+
     let mut pairs = Vec::new();
     for seat in seats {
         let found = spares.iter().position(|spare| {
             observed.may_take(spare, seat)
                 && (!needs_archive(observed, seat) || observed.archive_nodes.contains(&spare.label))
         });
-        pairs.push((seat, found.map(|place| spares.remove(place))));
+        pairs.push((seat, found.map(|index| spares.remove(index))));
     }
     pairs
 }
 
-/// Returns how many seats could leave a zone, if the runtime can add so many nodes elsewhere.
-pub(crate) fn movable(observed: &ObservedCluster, zone: &Zone, additions: usize) -> usize {
+/// Returns how many seats could leave a zone, if the runtime can add `additions` nodes elsewhere.
+pub(crate) fn movable_seat_count(
+    observed: &ObservedCluster,
+    zone: &Zone,
+    additions: usize,
+) -> usize {
     let pairs = successors(observed, zone);
-    let served = pairs.iter().filter(|(_, spare)| spare.is_some()).count();
-    let open = pairs
+    let with_spare = pairs.iter().filter(|(_, spare)| spare.is_some()).count();
+    let needing_new_node = pairs
         .iter()
         .filter(|(seat, spare)| spare.is_none() && !needs_archive(observed, seat));
-    served + open.count().min(additions)
+    with_spare + needing_new_node.count().min(additions)
 }
 
 /// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
@@ -83,11 +91,12 @@ pub(crate) fn next_move(observed: &ObservedCluster) -> Option<(&Seat, &Member)> 
     let cordon = observed.zone_cordon.as_ref().filter(|cordon| {
         cordon.moves_seats_out && observed.recovery.is_none() && !observed.awaits_approval()
     })?;
-    let mut pairs = successors(observed, &cordon.zone).into_iter();
-    pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
+    successors(observed, &cordon.zone)
+        .into_iter()
+        .find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
 }
 
-/// Plans that move. Every other change comes first.
+/// Plans the next move of a seat out of the reserved zone. Every other change takes precedence.
 pub(crate) fn evacuate(view: PlanContext<'_>, plan: &mut Plan) {
     let observed = view.observed;
 
@@ -97,16 +106,11 @@ pub(crate) fn evacuate(view: PlanContext<'_>, plan: &mut Plan) {
         && !is_busy
         && view.check_permit(AutomaticOperation::ChangeValidators, plan)
     {
-        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let change = SeatChange::Evacuated {
+            node: seat.member.node_id.clone(),
+            successor: newcomer.node_id.clone(),
+        };
         let members = members_after_swap(observed, seat, newcomer);
-        propose(
-            observed,
-            members,
-            SeatChange::Evacuated {
-                node,
-                successor: by,
-            },
-            plan,
-        );
+        propose(observed, members, change, plan);
     }
 }

@@ -1,4 +1,5 @@
-//! Maintenance: one zone at a time is reserved, gives up its seats, may be switched off, and gets them back.
+//! Maintenance: one zone at a time is reserved, gives up its seats, may be switched off, and gets
+//! them back.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -8,11 +9,12 @@
 //! | `evacuation` | which seat moves to which spare |
 //! | `view` | the status, and the warnings that a maintenance explains |
 //!
-//! `OperatorHandler::apply_maintenance` takes the requests, and `ReconcilerInputs::plan` advances the stage.
-//! `scaling::spares` starts the spares.
+//! `OperatorHandler::apply_maintenance` takes the requests, and `ReconcilerInputs::plan` advances
+//! the stage. `scaling::spares` starts the spares.
 //!
-//! The kernel sees only a cordon (`Maintenance::cordon_request`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
-//! seats, and `kernel::planner::cordon` keeps a quorum outside the zone.
+//! The kernel sees only a cordon (`Maintenance::cordon_request`). `kernel::observe::cordon` excuses
+//! the zone's nodes unless the quorum needs their seats, and `kernel::planner::cordon` keeps a
+//! quorum outside the zone.
 
 pub(crate) mod checks;
 pub(crate) mod evacuation;
@@ -44,7 +46,7 @@ impl Maintenance {
     pub(crate) fn restored(reservation: Option<Reservation>) -> Self {
         Self {
             reservation,
-            // Whatever this process hears is newer than the request.
+            // Every report that this process receives is newer than the request.
             requested_at: Now::ZERO,
         }
     }
@@ -56,32 +58,35 @@ impl Maintenance {
 
     /// Returns the reservation while it has an effect: neither expired nor released.
     pub(crate) fn in_force(&self) -> Option<&Reservation> {
-        self.reservation()
-            .filter(|one| !one.expired && one.stage != ReservationStage::Rebalancing)
+        self.reservation().filter(|reservation| {
+            !reservation.expired && reservation.stage != ReservationStage::Rebalancing
+        })
     }
 
     /// Returns the cordon that the kernel is to honour.
     pub(crate) fn cordon_request(&self) -> Option<CordonRequest> {
-        self.in_force().map(|one| CordonRequest {
-            zone: one.zone.clone(),
-            nodes: one.nodes.clone(),
-            evacuates_validators: one.stage == ReservationStage::Held,
+        self.in_force().map(|reservation| CordonRequest {
+            zone: reservation.zone.clone(),
+            nodes: reservation.nodes.clone(),
+            evacuates_validators: reservation.stage == ReservationStage::Held,
         })
     }
 
-    /// Whether nodes that gave up their seats stand by to take them back.
+    /// Returns whether nodes that gave up their seats stand by to take them back.
     pub(crate) fn has_displaced_nodes(&self) -> bool {
-        self.reservation()
-            .is_some_and(|one| !one.expired || one.stage == ReservationStage::Rebalancing)
+        self.reservation().is_some_and(|reservation| {
+            !reservation.expired || reservation.stage == ReservationStage::Rebalancing
+        })
     }
 
-    /// Whether a node must not be removed as surplus: it may get its seat back, and with a change delay that takes long.
+    /// Returns whether a node must not be removed as surplus: it may get its seat back, which takes
+    /// long on a chain with a change delay.
     pub(crate) fn expects_back(&self, label: &NodeId) -> bool {
         self.reservation()
-            .is_some_and(|one| !one.expired && one.nodes.contains(label))
+            .is_some_and(|reservation| !reservation.expired && reservation.nodes.contains(label))
     }
 
-    /// Whether a report of this time is no older than the operator's last request.
+    /// Returns whether a report of this time is no older than the operator's last request.
     pub(crate) fn is_fresh(&self, at: Now) -> bool {
         at >= self.requested_at
     }
@@ -100,9 +105,9 @@ impl Maintenance {
 
     /// Lets the reservation expire if its time has come.
     pub(crate) fn expire(&mut self, out: &mut EffectCollector) {
-        let due = self
-            .reservation()
-            .filter(|one| !one.expired && out.input_time.wall_ms >= one.until_ms);
+        let due = self.reservation().filter(|reservation| {
+            !reservation.expired && out.input_time.wall_ms >= reservation.until_ms
+        });
         if let Some(mut reservation) = due.cloned() {
             let zone = reservation.zone.clone();
             reservation.expired = true;

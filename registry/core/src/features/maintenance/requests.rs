@@ -23,13 +23,13 @@ use crate::{
 };
 
 /// The answer to a call, and the reservation to store; none if the call changes nothing.
-pub(crate) type Decided = (MaintenanceEvent, Option<Reservation>);
+pub(crate) type MaintenanceDecision = (MaintenanceEvent, Option<Reservation>);
 
 fn reservation_of<'a>(cluster: &'a Cluster, zone: &Zone) -> Option<&'a Reservation> {
     cluster
         .maintenance
         .reservation()
-        .filter(|one| one.zone == *zone)
+        .filter(|reservation| reservation.zone == *zone)
 }
 
 /// Decides about a new or renewed reservation.
@@ -37,7 +37,7 @@ pub(crate) fn begin(
     check: &ZoneCheck<'_>,
     request: &BeginMaintenance,
     wall_ms: u64,
-) -> Result<Decided, CallRefusal> {
+) -> Result<MaintenanceDecision, CallRefusal> {
     if !(1..=MAX_MAINTENANCE_S).contains(&request.duration_s) {
         let max = MAX_MAINTENANCE_S as usize;
         return Err(CallRefusal::Invalid {
@@ -45,19 +45,23 @@ pub(crate) fn begin(
             fault: RequestFieldFault::Count { min: 1, max },
         });
     }
+
     let zone = request.zone.clone();
     let moves = check.admit(&zone, request.duration_s)?;
     if request.dry_run {
         return Ok((MaintenanceEvent::MaintenancePossible { zone, moves }, None));
     }
-    let (mut nodes, mut replicas) = (check.living(&zone), check.control.replicas.len());
-    // At a renewal the zone may be off already.
+
+    let mut nodes = check.living(&zone);
+    let mut replicas = check.control.replicas.len();
+    // At a renewal the zone may already be off, so keep what the earlier reservation recorded.
     if let Some(earlier) = reservation_of(check.cluster, &zone) {
         nodes.extend_from_slice(&earlier.nodes);
         nodes.sort();
         nodes.dedup();
         replicas = replicas.max(earlier.replicas);
     }
+
     let reservation = Reservation {
         zone: zone.clone(),
         stage: ReservationStage::Held,
@@ -72,8 +76,9 @@ pub(crate) fn begin(
     ))
 }
 
-/// Decides about the end. The zone stays reserved until it is back: its nodes may still be starting.
-pub(crate) fn end(cluster: &Cluster, request: &EndMaintenance) -> Decided {
+/// Handles a request to end a maintenance. The zone stays reserved until it is back: its nodes may
+/// still be starting.
+pub(crate) fn end(cluster: &Cluster, request: &EndMaintenance) -> MaintenanceDecision {
     let zone = request.zone.clone();
     let Some(mut reservation) = reservation_of(cluster, &zone).cloned() else {
         return (MaintenanceEvent::NoMaintenance { zone }, None);
@@ -87,12 +92,12 @@ pub(crate) fn end(cluster: &Cluster, request: &EndMaintenance) -> Decided {
     )
 }
 
-/// Whether a stage that the registry ends by itself is complete.
+/// Returns whether a stage that the registry ends by itself is complete.
 pub(crate) fn is_complete(check: &ZoneCheck<'_>, reservation: &Reservation) -> bool {
     match reservation.stage {
         ReservationStage::Held => false,
-        ReservationStage::Returning => check.before_release(reservation).is_none(),
-        ReservationStage::Rebalancing => check.before_end(reservation).is_none(),
+        ReservationStage::Returning => check.release_blocker(reservation).is_none(),
+        ReservationStage::Rebalancing => check.end_blocker(reservation).is_none(),
     }
 }
 
@@ -114,7 +119,8 @@ pub(crate) fn advance(
     }
 }
 
-/// Starts the stopped nodes of a returning zone: to a runtime, the shutdown of a machine looks like a stop by hand.
+/// Starts the stopped nodes of a returning zone: to a runtime, the shutdown of a machine looks like
+/// a stop by hand.
 pub(crate) fn revive(
     state: &mut KernelState,
     reservation: &Reservation,
@@ -123,6 +129,7 @@ pub(crate) fn revive(
     if reservation.stage != ReservationStage::Returning {
         return;
     }
+
     let is_stopped = |managed: &&ManagedNode| {
         managed.start_responsibility() == NodeStartResponsibility::Operator && !managed.is_running()
     };
@@ -135,6 +142,7 @@ pub(crate) fn revive(
         .filter(is_stopped)
         .map(|managed| managed.record.label.clone())
         .collect();
+
     for label in &stopped {
         state.fleet.revive(label, out);
     }

@@ -15,7 +15,7 @@ use crate::types::text::join_labels;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReservationStage {
-    /// The zone may go, once enough seats have left it.
+    /// The zone may be switched off once enough seats have left it.
     Held,
     /// The operator has requested the end, and the zone is awaited.
     Returning,
@@ -32,7 +32,8 @@ pub struct Reservation {
     pub stage: ReservationStage,
     /// Expiry by the wall clock, milliseconds since 1970.
     pub until_ms: u64,
-    /// Whether it has expired. Stored, so that a successor with a slower clock does not revive it.
+    /// Whether the reservation has expired. This is stored, so that a later registry with a slower
+    /// clock does not revive the reservation.
     pub expired: bool,
     /// The zone's nodes that were alive at the start: an earlier failure is not excused.
     pub nodes: Vec<NodeId>,
@@ -132,7 +133,7 @@ pub enum MaintenanceRefusal {
         "zone {zone} is under maintenance, and only one can be; run `axolotl maintenance end {zone}` first"
     )]
     ZoneReserved {
-        /// That zone.
+        /// The zone that is already reserved.
         zone: Zone,
     },
     /// Too few nodes elsewhere can take the zone's seats.
@@ -143,7 +144,7 @@ pub enum MaintenanceRefusal {
     SeatsCannotMove {
         /// Seats that must move.
         moves: usize,
-        /// Seats that can.
+        /// Seats that can move.
         possible: usize,
     },
     /// etcd could lose its quorum.
@@ -163,7 +164,7 @@ pub enum MaintenanceRefusal {
     /// Something else has to end first.
     #[error("the zone cannot be switched off now: {why}")]
     MaintenanceBlocked {
-        /// What that is.
+        /// What has to end first.
         why: Box<Notice>,
     },
 }
@@ -184,7 +185,7 @@ pub enum MaintenanceWait {
     },
     /// Too few validators are known to vote.
     VotersMissing {
-        /// Those that count.
+        /// The number of validators that are known to vote.
         voting: usize,
         /// The quorum.
         quorum: usize,

@@ -28,12 +28,12 @@ use crate::{
 pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> MaintenanceStatus {
     let (phase, waiting) = match reservation.stage {
         ReservationStage::Held if reservation.expired => (MaintenancePhase::Expired, None),
-        ReservationStage::Held => match check.before_departure(reservation) {
+        ReservationStage::Held => match check.departure_blocker(reservation) {
             Some(why) => (MaintenancePhase::Preparing, Some(why)),
             None => (MaintenancePhase::Ready, None),
         },
         ReservationStage::Returning | ReservationStage::Rebalancing => {
-            let wait = check.before_end(reservation);
+            let wait = check.end_blocker(reservation);
             (MaintenancePhase::Ending, wait.as_ref().map(Notice::from))
         }
     };
@@ -48,7 +48,7 @@ pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> Mainten
     }
 }
 
-/// Whether the reserved zone alone accounts for a warning.
+/// Returns whether the reserved zone alone accounts for a warning.
 pub(crate) fn explains(
     cluster: &Cluster,
     control: &ControlPlane,
@@ -63,10 +63,13 @@ pub(crate) fn explains(
         Warning::NoStandby => reservation.replicas == 2,
         Warning::StoreDegraded { member, .. } => {
             let mut down = store_members(&cluster.kernel, control, &reservation.zone);
-            down.retain(|one| one.is_down());
+            down.retain(|etcd_member| etcd_member.is_down());
+
+            // A member whose zone is unknown is excused only if no other such member is down.
             let is_placed = |url: &str| zone_at(&cluster.kernel, url).is_some();
-            down.iter()
-                .any(|one| one.name == *member && (down.len() == 1 || is_placed(&one.peer_url)))
+            down.iter().any(|etcd_member| {
+                etcd_member.name == *member && (down.len() == 1 || is_placed(&etcd_member.peer_url))
+            })
         }
         Warning::SparesMissing { wanted, .. } => {
             let all = candidates::candidates(
@@ -74,16 +77,17 @@ pub(crate) fn explains(
                 &cluster.kernel.liveness_verdicts(now),
                 now,
             );
-            let others = all.iter().filter(|one| {
-                one.stage == CandidateStage::Ready && !cluster.kernel.is_cordoned(&one.label)
+            let ready_elsewhere = all.iter().filter(|candidate| {
+                candidate.stage == CandidateStage::Ready
+                    && !cluster.kernel.is_cordoned(&candidate.label)
             });
-            others.count() + excused_spares(&cluster.kernel).count() >= *wanted
+            ready_elsewhere.count() + excused_spares(&cluster.kernel).count() >= *wanted
         }
         _ => false,
     }
 }
 
-/// The same for a warning about disks.
+/// Returns whether the reserved zone alone accounts for a warning about disks.
 pub(crate) fn explains_disk(state: &KernelState, warning: &DiskWarning) -> bool {
     let DiskWarning::FullCopiesMissing { have, wanted, .. } = warning else {
         return false;

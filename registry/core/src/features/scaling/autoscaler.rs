@@ -1,61 +1,64 @@
-//! How many observers run: as many as the load takes, at least as many as an operator asks for, within the bounds of the
-//! settings.
+//! Decides how many observers run: as many as the load needs and at least as many as an operator
+//! requests, within the configured bounds.
 //!
-//! Load is a sum over nodes, never an average of the observers: one more of them takes its share of the reads, and the sum
-//! stays as it was. So a decision does not undo its own reason. [`Scaling::review`] compares it with what the observers bear:
+//! The load is a sum over nodes, never an average over observers. A new observer takes its share of
+//! the reads and leaves the sum unchanged, so scaling does not undo its own cause.
+//! [`Scaling::review`] compares the load with the observers' capacity:
 //!
-//! | load | number |
+//! | Load | New number of observers |
 //! |---|---|
-//! | a tenth above what they bear, for [`SURE_FOR`] | as many as bear it |
-//! | so low that fewer would bear a quarter more of it, for the whole cool-down | as many as would, by its highest value since |
+//! | 10% above the capacity, for [`SCALE_UP_DELAY`] | as many as the load needs |
+//! | so low that fewer could serve 25% more, for the whole cool-down | enough for its peak in that time, plus 25% |
 //!
-//! The number turns round only when the load has changed by more than a fifth. Load that moves around a threshold makes no
-//! observers come and go; `scaling/tests.rs` checks it.
+//! Scaling reverses direction only when the load has changed by more than a fifth, so load that
+//! hovers around a threshold causes no flapping. `autoscaler/tests.rs` checks this.
 //!
-//! `observers.rs` brings the number about. Validators are never scaled by load: their number follows from the
-//! failures to tolerate.
+//! `observers.rs` adds and removes the observers. Validators are never scaled by load: their number
+//! follows from the failures to tolerate.
 
 use std::time::Duration;
 
 use super::types::ObserverRules;
 use crate::Now;
 
-/// Time for which more load must last before observers are added: a reading covers one heartbeat, and one burst is none.
-pub const SURE_FOR: Duration = Duration::from_secs(5);
+/// How long high load must last before observers are added. A reading covers one heartbeat, and a
+/// single burst must not count.
+pub const SCALE_UP_DELAY: Duration = Duration::from_secs(5);
 
 /// The desired number of observers, and what it follows from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scaling {
     /// Number that an operator requested.
     pub requested: usize,
-    /// Number that the load takes.
-    by_load: usize,
-    /// Since when the load is higher than the observers bear.
+    /// The number of observers that the load needs.
+    needed_by_load: usize,
+    /// Since when the load has exceeded the observers' capacity.
     high_since: Option<Now>,
-    /// Since when fewer would do, and the most that were needed since.
-    low: Option<(Now, usize)>,
+    /// Since when fewer observers would suffice, and the most that were needed in that time.
+    low_since_with_peak: Option<(Now, usize)>,
 }
 
 impl Scaling {
-    /// Returns the state of a process that starts while `present` observers run: these are needed until the load says
-    /// otherwise.
+    /// Returns the state of a process that starts while `present` observers run: these are needed
+    /// until the load says otherwise.
     pub(crate) fn restored(requested: usize, present: usize, rules: &ObserverRules) -> Self {
         Self {
             requested,
-            by_load: rules.target.map_or(0, |_| present.min(rules.max)),
+            needed_by_load: rules.target.map_or(0, |_| present.min(rules.max)),
             ..Self::default()
         }
     }
 
     /// Returns the desired number.
     pub fn wanted(&self, rules: &ObserverRules) -> usize {
-        let wanted = self.requested.max(self.by_load);
+        let wanted = self.requested.max(self.needed_by_load);
         wanted.clamp(rules.min, rules.max)
     }
 
-    /// Lets the times begin again for which the load must be high or low.
+    /// Restarts the periods for which the load must stay high or low.
     pub(crate) fn interrupt(&mut self) {
-        (self.high_since, self.low) = (None, None);
+        self.high_since = None;
+        self.low_since_with_peak = None;
     }
 
     /// Adapts the number to the load.
@@ -64,29 +67,34 @@ impl Scaling {
             return;
         };
         let needed = |load: u64| target.needed(load).min(rules.max);
-        // Beyond the thresholds by more than the load moves by itself.
-        let is_high = needed(load.saturating_mul(10) / 11) > self.by_load;
-        let roomy = needed(load.saturating_mul(5) / 4);
+
+        // Hysteresis: the load must pass a threshold by more than it normally fluctuates.
+        let is_high = needed(load.saturating_mul(10) / 11) > self.needed_by_load;
+        let needed_with_headroom = needed(load.saturating_mul(5) / 4);
+
         if is_high {
-            self.low = None;
+            self.low_since_with_peak = None;
             let since = *self.high_since.get_or_insert(now);
-            if now.saturating_sub(since) >= SURE_FOR {
-                self.by_load = needed(load);
+            if now.saturating_sub(since) >= SCALE_UP_DELAY {
+                self.needed_by_load = needed(load);
                 self.high_since = None;
             }
             return;
         }
+
         self.high_since = None;
-        if roomy >= self.by_load {
-            self.low = None;
+        if needed_with_headroom >= self.needed_by_load {
+            self.low_since_with_peak = None;
             return;
         }
-        let (since, most) = self.low.unwrap_or((now, 0));
-        let most = most.max(roomy);
-        self.low = Some((since, most));
+
+        // Scale down after the cool-down, but only to the peak demand during it.
+        let (since, peak) = self.low_since_with_peak.unwrap_or((now, 0));
+        let peak = peak.max(needed_with_headroom);
+        self.low_since_with_peak = Some((since, peak));
         if now.saturating_sub(since) >= rules.cool_down {
-            self.by_load = most;
-            self.low = None;
+            self.needed_by_load = peak;
+            self.low_since_with_peak = None;
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-fn reads_of(node: &Node) -> u32 {
+fn reads_per_second_of(node: &Node) -> u32 {
     let beat = node.volatile.last_heartbeat.as_ref();
     let resources = beat.and_then(|(_, beat)| beat.resources);
     let reads = resources.and_then(|resources| resources.read_load);
@@ -36,10 +36,10 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
             label: label.clone(),
             number: managed.record.node_number,
             is_ready: verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy),
-            serves: node.is_some_and(|node| {
+            serves_history: node.is_some_and(|node| {
                 serving::serves_history(&cluster.kernel, &node.record.label, verdicts)
             }),
-            reads: node.map_or(0, reads_of),
+            reads_per_second: node.map_or(0, reads_per_second_of),
         }
     };
     ObserverFleet {
@@ -48,13 +48,14 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
     }
 }
 
-/// Returns the nodes whose reports about load count: those that report in time, and are no strangers.
+/// Returns the nodes whose reports about load count: those that report in time, and are allowed to
+/// validate.
 fn reporters(state: &KernelState, now: Now) -> impl Iterator<Item = &Node> {
     state.nodes.all().values().filter(move |node| {
         let beat = node.volatile.last_heartbeat.as_ref();
-        let in_time = beat
+        let is_fresh = beat
             .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after);
-        in_time && state.may_validate(&node.record)
+        is_fresh && state.may_validate(&node.record)
     })
 }
 
@@ -64,12 +65,12 @@ pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<
     for node in reporters(state, now) {
         let beat = node.volatile.last_heartbeat.as_ref();
         let resources = beat.and_then(|(_, beat)| beat.resources);
-        let own = match target {
-            LoadTarget::ReadsPerSecond(_) => reads_of(node),
+        let node_load = match target {
+            LoadTarget::ReadsPerSecond(_) => reads_per_second_of(node),
             LoadTarget::CpuPercent(_) if !node.record.is_observer => 0,
             LoadTarget::CpuPercent(_) => resources.map_or(0, |resources| resources.cpu_percent),
         };
-        load = Some(load.unwrap_or(0_u64).saturating_add(own.into()));
+        load = Some(load.unwrap_or(0_u64).saturating_add(node_load.into()));
     }
     load
 }
@@ -81,13 +82,17 @@ pub(crate) fn observers_shown(
     now: Now,
 ) -> ObserverStatus {
     let fleet = observers(cluster, verdicts);
-    let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_of(node)));
+    let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_per_second_of(node)));
     ObserverStatus {
         min: cluster.kernel.rules.observers.min,
         max: cluster.kernel.rules.observers.max,
         requested_by_operator: cluster.scaling.requested,
         desired_count: fleet.wanted,
-        healthy_count: fleet.present.iter().filter(|one| one.is_ready).count(),
+        healthy_count: fleet
+            .present
+            .iter()
+            .filter(|observer| observer.is_ready)
+            .count(),
         reads_per_second: reads.fold(0, u64::saturating_add),
     }
 }

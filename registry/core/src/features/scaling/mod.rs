@@ -1,5 +1,5 @@
-//! Scaling: observers by load or on request (`load`, [`autoscaler`], `observers`), and spares ([`spares`], `spare_reports`, `stalls`).
-//! The number of validators is the kernel's.
+//! Scaling: observers by load or on request (`load`, [`autoscaler`], `observers`), and spares
+//! ([`spares`], `spare_reports`, `stalls`). The kernel decides the number of validators.
 
 pub mod autoscaler;
 pub(crate) mod load;
@@ -24,10 +24,11 @@ pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<Observ
         cluster.kernel.membership.chain().is_some() && cluster.kernel.fleet.runs_nodes();
     let target = rules.target.filter(|_| can_start)?;
     let Some(load) = load::load(&cluster.kernel, target, now) else {
-        // What the load was meanwhile is not known.
+        // No node reports, so the load cannot be said to have stayed high or low.
         cluster.scaling.interrupt();
         return None;
     };
+
     let before = cluster.scaling.wanted(&rules);
     cluster.scaling.review(&rules, load, now);
     let wanted = cluster.scaling.wanted(&rules);
@@ -39,7 +40,7 @@ pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<Observ
     })
 }
 
-/// Sets the number of observers that run at least.
+/// Sets the minimum number of observers, as an operator requests.
 pub(crate) fn request_observers(
     cluster: &mut Cluster,
     requested: usize,
@@ -50,12 +51,17 @@ pub(crate) fn request_observers(
     }
     let rules = cluster.kernel.rules.observers;
     if !(rules.min..=rules.max).contains(&requested) {
-        let (min, max) = (rules.min, rules.max);
-        let target = requested;
-        return Err(CallRefusal::ObserverLimits { target, min, max }.into());
+        let refusal = CallRefusal::ObserverLimits {
+            target: requested,
+            min: rules.min,
+            max: rules.max,
+        };
+        return Err(refusal.into());
     }
+
     out.persist(StoreWrite::Observers(requested));
     cluster.scaling.requested = requested;
+
     let fleet = load::observers(
         cluster,
         &cluster.kernel.liveness_verdicts(out.input_time.now),
@@ -77,10 +83,12 @@ pub(crate) fn review_spares(
     if cluster.kernel.rules.spare_nodes == 0 {
         return;
     }
+
     let kept = spares::kept(desired, observed);
     cluster
         .spares
         .keep(kept.map(|spare| spare.label.clone()).collect());
+
     let reports = spare_reports::reports(&cluster.kernel, &observed.candidates, now);
     // Long enough for two restarts with their back-off.
     let timeout = 2 * cluster.kernel.rules.timings.unhealthy_after;

@@ -1,7 +1,9 @@
-//! Observers: as many as are wanted ([`crate::features::scaling::autoscaler`]), the idle ones first to go.
+//! Adds and removes observers to reach the number that [`crate::features::scaling::autoscaler`]
+//! wants. Idle observers are removed first.
 //!
-//! Validators come first. While one has failed or is restarted for an upgrade, or a recovery may need any volume, no observer is
-//! added, which would need room on the machines, and none is removed.
+//! Validators come first. While one has failed or is restarted for an upgrade, or a recovery may
+//! need any volume, no observer is added, which would need room on the machines, and none is
+//! removed.
 
 use std::cmp::Reverse;
 
@@ -24,10 +26,10 @@ pub(crate) struct Observer {
     pub(crate) number: u64,
     /// Whether it follows the chain and answers.
     pub(crate) is_ready: bool,
-    /// Whether others are fetching older blocks that few but this one hold.
-    pub(crate) serves: bool,
-    /// Reads a second that it answers.
-    pub(crate) reads: u32,
+    /// Whether others are fetching older blocks that few nodes besides this observer hold.
+    pub(crate) serves_history: bool,
+    /// The rate of reads that the observer answers.
+    pub(crate) reads_per_second: u32,
 }
 
 /// The observers that the registry started, and how many there are to be.
@@ -35,7 +37,7 @@ pub(crate) struct Observer {
 pub(crate) struct ObserverFleet {
     /// Desired number.
     pub(crate) wanted: usize,
-    /// Those that run, or are started again.
+    /// The observers that are running or being restarted.
     pub(crate) present: Vec<Observer>,
 }
 
@@ -45,18 +47,20 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
     if view.has_planned_restart() || observed.seats.iter().any(has_failed) {
         return;
     }
-    // What is useless is removed for that reason, and a node with a seat is none of these, whatever it was started as.
+
+    // Do not count an instance that is removed for another reason, or a node with a seat, even if
+    // it was started as an observer.
     let is_of_use = |observer: &&Observer| {
-        let mut places = observed.instances.iter();
-        places.any(|place| {
-            place.label == observer.label
-                && place.removal_reason.is_none()
-                && !place.has_or_gets_seat
+        observed.instances.iter().any(|instance| {
+            instance.label == observer.label
+                && instance.removal_reason.is_none()
+                && !instance.has_or_gets_seat
         })
     };
 
     let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
-    let (have, wanted) = (present.len(), fleet.wanted);
+    let have = present.len();
+    let wanted = fleet.wanted;
     if have < wanted {
         if !view.check_permit(AutomaticOperation::AddObserver, plan) {
             return;
@@ -70,12 +74,21 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
         }
         return;
     }
+
     if !view.permits.allows(AutomaticOperation::RemoveSurplus) {
         return;
     }
-    // Those that do not answer yet first, then those that answer least, of these the newest.
-    present.retain(|observer| !observer.serves);
-    present.sort_by_key(|observer| (observer.is_ready, observer.reads, Reverse(observer.number)));
+
+    // Remove observers that are not ready first, then the least busy ones, and among equals the
+    // newest.
+    present.retain(|observer| !observer.serves_history);
+    present.sort_by_key(|observer| {
+        (
+            observer.is_ready,
+            observer.reads_per_second,
+            Reverse(observer.number),
+        )
+    });
     for observer in present.into_iter().take(have - wanted) {
         plan.actions.push(PlanAction::Remove {
             label: observer.label.clone(),

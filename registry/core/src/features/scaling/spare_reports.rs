@@ -36,8 +36,9 @@ pub(crate) fn limits(
     }
 }
 
-/// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
-/// more node stays free: a spare that filled the disk would stop every validator.
+/// Returns how many more spares fit on a shared disk, by the report of the validator with the
+/// median data size. The space of one more node stays free: a spare that filled the disk would stop
+/// every validator.
 fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
     if !state.rules.nodes_share_disk || state.rules.spare_nodes == 0 {
         return None;
@@ -47,27 +48,35 @@ fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> O
         let node = state.nodes.by_key(&seat.member.public_key)?;
         node.volatile.last_heartbeat.as_ref()?.1.resources
     });
+
     // Some file systems report no size at all.
-    let mut reports: Vec<_> = reports.filter(|one| one.disk_total_bytes > 0).collect();
-    reports.sort_by_key(|one| one.data_directory_bytes);
+    let mut reports: Vec<_> = reports.filter(|usage| usage.disk_total_bytes > 0).collect();
+    reports.sort_by_key(|usage| usage.data_directory_bytes);
     let typical = reports.get(reports.len().saturating_sub(1) / 2)?;
-    let copies = typical
+    let nodes_that_fit = typical
         .disk_free_bytes
         .checked_div(typical.data_directory_bytes)?;
+
+    // Candidates that are still joining have yet to fill their share of the disk.
     let joining = candidates
         .iter()
-        .filter(|one| one.stage != CandidateStage::Ready);
-    let copies = usize::try_from(copies).unwrap_or(usize::MAX);
-    Some(copies.saturating_sub(1 + joining.count()))
+        .filter(|candidate| candidate.stage != CandidateStage::Ready);
+    let nodes_that_fit = usize::try_from(nodes_that_fit).unwrap_or(usize::MAX);
+    Some(nodes_that_fit.saturating_sub(1 + joining.count()))
 }
 
 /// Returns the progress of the registered candidates.
 pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
     let report = |candidate: &Candidate| {
         let node = state.nodes.all().get(&candidate.label)?;
-        let loops = candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
-        let beat = node.volatile.last_heartbeat.as_ref().filter(|_| !loops);
-        let copies = beat.is_some_and(|(_, beat)| {
+        let is_crash_looping =
+            candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
+        let beat = node
+            .volatile
+            .last_heartbeat
+            .as_ref()
+            .filter(|_| !is_crash_looping);
+        let is_syncing_state = beat.is_some_and(|(_, beat)| {
             matches!(beat.catch_up_progress, Some(CatchUpProgress::State { .. }))
         });
         let managed = state.fleet.managed_of(&node.record);
@@ -75,13 +84,14 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
             managed.start_refusal().is_some()
                 || managed.runtime_fact() == ProcessStatus::Down(NodeStateReason::NotStartedYet)
         });
+
         Some(SpareReport {
             label: candidate.label.clone(),
-            is_sound: candidate.stage == CandidateStage::Ready
+            is_ready_or_upgrading: candidate.stage == CandidateStage::Ready
                 || state.is_in_planned_restart(&node.record, now),
             has_voted: state.membership.has_named(&node.record.public_key),
-            is_excused: copies || awaits_runtime,
-            position: beat.map(|(_, beat)| beat.height),
+            is_excused: is_syncing_state || awaits_runtime,
+            height: beat.map(|(_, beat)| beat.height),
         })
     };
     candidates.iter().filter_map(report).collect()
@@ -92,7 +102,7 @@ pub(crate) fn count(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) 
     let all = candidates::candidates(state, verdicts, now);
     let ready = all
         .iter()
-        .filter(|one| one.stage == CandidateStage::Ready)
+        .filter(|candidate| candidate.stage == CandidateStage::Ready)
         .count();
     (ready, all.len() - ready)
 }

@@ -1,11 +1,13 @@
-//! Spares: the first `SPARE_NODES` candidates that no seat needs. They have no mark of their own, so a replacement, a recovery
-//! and a higher number of validators use them like any candidate, and a validator that lost its seat can become one.
+//! Spares: the first `SPARE_NODES` candidates that no seat needs. They have no mark of their own,
+//! so a replacement, a recovery and a higher number of validators use them like any candidate, and
+//! a validator that lost its seat can become one.
 //!
-//! Validators come first. A new spare copies the state from them, and the runtime starts one node at a time, so none is added
-//! while a seat is to be filled.
+//! Validators come first. A new spare copies the state from them, and the runtime starts one node
+//! at a time, so none is added while a seat is to be filled.
 //!
-//! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may fail, the next spare, which
-//! is started in the emptiest zone, takes a seat back there. So does a hand-started node that returns after a reboot.
+//! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may
+//! fail, the next spare, which is started in the emptiest zone, takes a seat back there. So does a
+//! hand-started node that returns after a reboot.
 
 use axolotl_common::{Member, NodeId};
 
@@ -37,8 +39,9 @@ pub(crate) struct SpareLimits {
     pub(crate) has_displaced_nodes: bool,
 }
 
-/// Returns how many candidates the seats need. No node is started for an owned seat: its owner may endorse a spare instead.
-fn for_seats(desired: &DesiredCluster, observed: &ObservedCluster) -> usize {
+/// Returns how many candidates the seats need. No node is started for an owned seat: its owner may
+/// endorse a spare instead.
+fn candidates_needed_for_seats(desired: &DesiredCluster, observed: &ObservedCluster) -> usize {
     if observed.owners.is_some() {
         return 0;
     }
@@ -52,16 +55,17 @@ pub fn kept<'a>(
     observed: &'a ObservedCluster,
 ) -> impl Iterator<Item = &'a Candidate> {
     let rest = observed.candidates.iter();
-    rest.skip(for_seats(desired, observed))
+    rest.skip(candidates_needed_for_seats(desired, observed))
         .take(observed.rules.spare_nodes)
 }
 
-/// Whether an instance runs a spare that is still syncing, which may take longer than its turn of an upgrade.
+/// Returns whether an instance runs a spare that is still syncing, which may take longer than its
+/// turn of an upgrade.
 pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
     // The upgrade may be the remedy for a release that the runtime cannot start.
     !view.observed.runtime_refuses_new_nodes()
         && kept(view.desired, view.observed).any(|spare| {
-            let syncs = matches!(
+            let is_catching_up = matches!(
                 spare.stage,
                 CandidateStage::NotReady(
                     NodeStateReason::Starting
@@ -69,7 +73,11 @@ pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
                         | NodeStateReason::Syncing
                 )
             );
-            syncs && spare.instance.as_ref().is_some_and(|(own, _)| own == label)
+            is_catching_up
+                && spare
+                    .instance
+                    .as_ref()
+                    .is_some_and(|(instance_label, _)| instance_label == label)
         })
 }
 
@@ -83,37 +91,50 @@ pub(crate) fn maintain(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Pl
                 .push(PlanWaitReason::SpareNotReady { node, why });
         }
     }
-    if is_calm(view) || mutant!(SpareBeforeValidator) {
+
+    if are_validators_settled(view) || mutant!(SpareBeforeValidator) {
         replenish(view, limits, plan);
         rebalance(view, limits, plan);
     }
 }
 
-fn is_calm(view: PlanContext<'_>) -> bool {
+/// Returns whether a quorum votes, no node is in a planned restart, and no validator is waiting for
+/// the registry to replace it.
+fn are_validators_settled(view: PlanContext<'_>) -> bool {
     let observed = view.observed;
     observed.voting_count() >= observed.current_quorum()
         && (observed.owners.is_some() || !observed.seats.iter().any(is_outgoing))
         && !view.has_planned_restart()
 }
 
+/// Adds as many of the missing spares as the node limit and the disk allow.
 fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let PlanContext {
         desired, observed, ..
     } = view;
-    let (there, wanted) = (observed.candidates.len(), observed.rules.spare_nodes);
-    // With fewer candidates than the seats need, this plan adds those, and the next one the spares.
-    let Some(have) = there.checked_sub(for_seats(desired, observed)) else {
+    let wanted = observed.rules.spare_nodes;
+
+    // If the seats need more candidates than there are, this plan adds those candidates, and the
+    // next plan adds the spares.
+    let Some(have) = observed
+        .candidates
+        .len()
+        .checked_sub(candidates_needed_for_seats(desired, observed))
+    else {
         return;
     };
-    // Spares in a reserved zone return, and each validator that leaves its seat there becomes one.
+
+    // Spares in a reserved zone will return, and each validator that leaves its seat there becomes
+    // a spare.
     let reserved = observed
         .zone_cordon
         .as_ref()
-        .map_or(0, |hold| hold.spares_returning_with_zone);
+        .map_or(0, |zone_cordon| zone_cordon.spares_returning_with_zone);
     let have = have + reserved + cordon::seats_to_move(observed);
     if have >= wanted || !view.check_permit(AutomaticOperation::AddSpare, plan) {
         return;
     }
+
     let missing = wanted - have;
     let room = observed.room_for_nodes(false);
     let disk_room = limits.disk_room.unwrap_or(missing);
@@ -129,6 +150,7 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
             max_nodes: observed.rules.max_validators,
         });
     }
+
     for have in (have..wanted).take(room.min(disk_room)) {
         let why = SpawnReason::Spares {
             current_spares: have,
@@ -138,8 +160,8 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     }
 }
 
-/// Gives a spare the seat of a validator in a zone that is too full, while all validators vote and nothing else is going on.
-/// Each such move evens out the zones, so the moves end.
+/// Gives a spare the seat of a validator in a zone that is too full, while all validators vote and
+/// nothing else is going on. Each such move evens out the zones, so the moves end.
 fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let PlanContext {
         desired, observed, ..
@@ -156,24 +178,20 @@ fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     if !is_at_rest {
         return;
     }
+
     if let Some((seat, newcomer)) = next_move(desired, observed, limits)
         && view.check_permit(AutomaticOperation::Rebalance, plan)
     {
-        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let change = SeatChange::Moved {
+            node: seat.member.node_id.clone(),
+            successor: newcomer.node_id.clone(),
+        };
         let members = members_after_swap(observed, seat, newcomer);
-        propose(
-            observed,
-            members,
-            SeatChange::Moved {
-                node,
-                successor: by,
-            },
-            plan,
-        );
+        propose(observed, members, change, plan);
     }
 }
 
-/// Whether nothing lasting stands in the way of a move.
+/// Returns whether nothing lasting stands in the way of a move.
 fn may_rebalance(
     desired: &DesiredCluster,
     observed: &ObservedCluster,
@@ -185,15 +203,18 @@ fn may_rebalance(
         && !observed.seats.iter().any(is_outgoing)
 }
 
-/// Whether a spare is about to take a seat: that of a validator which is replaced, or one in a zone that is too full.
+/// Returns whether a spare is about to take a seat: that of a validator which is replaced, or one
+/// in a zone that is too full.
 pub(crate) fn is_unsettled(
     desired: &DesiredCluster,
     observed: &ObservedCluster,
     limits: SpareLimits,
 ) -> bool {
     let has_spare = |seat: &Seat| {
-        let mut all = observed.candidates.iter();
-        all.any(|spare| spare.stage == CandidateStage::Ready && observed.may_take(spare, seat))
+        observed
+            .candidates
+            .iter()
+            .any(|spare| spare.stage == CandidateStage::Ready && observed.may_take(spare, seat))
     };
     outgoing_seats(observed).into_iter().any(has_spare)
         || (may_rebalance(desired, observed, limits)
@@ -211,35 +232,38 @@ fn next_move<'a>(
         observed.quorum_rule,
         desired.validator_count,
     );
-    // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says. So do those that a maintenance displaced.
+
+    // Hand-started nodes are never removed, so they stand by regardless of `SPARE_NODES`. So do
+    // nodes that a maintenance displaced.
     let others = observed
         .candidates
         .iter()
-        .filter(|one| one.instance.is_none() || limits.has_displaced_nodes);
-    let mut spares = kept(desired, observed).chain(others);
-    spares.find_map(|spare| {
+        .filter(|candidate| candidate.instance.is_none() || limits.has_displaced_nodes);
+    kept(desired, observed).chain(others).find_map(|spare| {
         let newcomer = ready_member(spare)?;
         Some((displaced_by(spare, observed, &occupancy)?, newcomer))
     })
 }
 
-/// Returns the validator whose seat is better off with this spare: in the fullest zone, a managed one, a follower, the newest.
-/// An archive gives way only to another archive.
+/// Returns the seat that this spare should take to even out the zones. Prefers the fullest zone,
+/// then a managed node, then a follower, then the newest node. An archive node gives way only to
+/// another archive node.
 fn displaced_by<'a>(
     spare: &Candidate,
     observed: &'a ObservedCluster,
     occupancy: &ZoneOccupancy<'_>,
 ) -> Option<&'a Seat> {
-    let to = spare.zone.as_ref()?;
+    let to_zone = spare.zone.as_ref()?;
     let archives = &observed.archive_nodes;
     let gives_way = |seat: &&Seat| {
-        let is_relieved = |from| occupancy.is_improved_by_move(from, to) || mutant!(MovedInVain);
+        let is_relieved =
+            |from_zone| occupancy.is_improved_by_move(from_zone, to_zone) || mutant!(MovedInVain);
         observed.may_take(spare, seat)
             && seat.zone.as_ref().is_some_and(is_relieved)
             && (archives.contains(&spare.label) || !archives.contains(&seat.member.node_id))
     };
-    let seats = observed.seats.iter().filter(gives_way);
-    seats.max_by_key(|seat| {
+
+    observed.seats.iter().filter(gives_way).max_by_key(|seat| {
         let neighbours = occupancy.staying_in(seat.zone.as_ref());
         (
             neighbours,

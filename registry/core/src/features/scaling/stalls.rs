@@ -1,7 +1,8 @@
 //! Which nodes are the spares, and which of them have stalled. None of this is durable.
 //!
-//! A candidate that is on its way keeps another one from being added, so a broken spare would block the replacement that it is
-//! kept for. Only a node that has worked before can stall: the successor of one that never worked would fail in the same way.
+//! While a candidate is joining, no other is added for the same purpose, so a broken spare would
+//! block the very replacement that it is kept for. Only a node that has worked before can stall:
+//! the successor of one that never worked would fail in the same way.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,22 +15,24 @@ use crate::Now;
 pub(crate) struct SpareReport {
     pub(crate) label: NodeId,
     /// Whether the node could replace a validator now, or is restarted for an upgrade.
-    pub(crate) is_sound: bool,
-    /// Whether a lack of progress proves nothing now: the node copies a state, whose contract storage is not reported, or the runtime
-    /// has yet to start it, and would start a successor no sooner.
+    pub(crate) is_ready_or_upgrading: bool,
+    /// Whether a lack of progress proves nothing now: the node is in state sync, which reports no
+    /// progress for contract storage, or the runtime has yet to start it, and would start a
+    /// successor no sooner.
     pub(crate) is_excused: bool,
     /// Whether the node was a validator once.
     pub(crate) has_voted: bool,
     /// `None` without a heartbeat, and in a crash loop.
-    pub(crate) position: Option<Height>,
+    pub(crate) height: Option<Height>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Watch {
-    position: Option<Height>,
-    /// Since when the node is neither sound nor advancing.
+struct SpareProgress {
+    height: Option<Height>,
+    /// Since when the node is neither ready nor advancing.
     stuck_since: Option<Now>,
-    /// Decided by a review, not by the clock: a pause between two reviews says nothing about the node.
+    /// Decided by a review, not by the clock: a pause between two reviews says nothing about the
+    /// node.
     is_stalled: bool,
 }
 
@@ -38,7 +41,7 @@ struct Watch {
 pub(crate) struct Spares {
     kept: Vec<NodeId>,
     /// Candidates that have worked before; `None` before the first review.
-    watches: Option<BTreeMap<NodeId, Watch>>,
+    progress_by_node: Option<BTreeMap<NodeId, SpareProgress>>,
 }
 
 impl Spares {
@@ -53,32 +56,36 @@ impl Spares {
 
     /// Returns the candidates that have made no progress for the timeout.
     pub(crate) fn stalled(&self) -> impl Iterator<Item = &NodeId> {
-        self.watches
+        self.progress_by_node
             .iter()
             .flatten()
-            .filter(|(_, watch)| watch.is_stalled)
+            .filter(|(_, progress)| progress.is_stalled)
             .map(|(label, _)| label)
     }
 
-    /// Follows the progress of all candidates. One that is stuck for `timeout` has stalled.
+    /// Follows the progress of all candidates. A candidate that is stuck for `timeout` has stalled.
     pub(crate) fn review(&mut self, reports: Vec<SpareReport>, timeout: Duration, now: Now) {
-        let before = self.watches.take();
-        let watches = reports.into_iter().filter_map(|report| {
+        let before = self.progress_by_node.take();
+        let progress_by_node = reports.into_iter().filter_map(|report| {
             let known = before.as_ref().and_then(|all| all.get(&report.label));
-            // What an earlier process of the registry saw of a node is unknown.
-            let has_worked = report.is_sound || report.has_voted || before.is_none();
-            let last = known.copied().or(has_worked.then(Watch::default))?;
-            let position = report.position.or(last.position);
-            let is_stuck = !report.is_sound && !report.is_excused && position == last.position;
+
+            // At the first review, assume that every node has worked: what an earlier registry
+            // process saw is unknown.
+            let has_worked = report.is_ready_or_upgrading || report.has_voted || before.is_none();
+            let last = known.copied().or(has_worked.then(SpareProgress::default))?;
+
+            let height = report.height.or(last.height);
+            let is_stuck =
+                !report.is_ready_or_upgrading && !report.is_excused && height == last.height;
             let stuck_since = is_stuck.then(|| last.stuck_since.unwrap_or(now));
-            let watch = Watch {
-                position,
+            let progress = SpareProgress {
+                height,
                 stuck_since,
                 is_stalled: stuck_since.is_some_and(|since| now >= since + timeout),
             };
-            Some((report.label, watch))
+            Some((report.label, progress))
         });
-        self.watches = Some(watches.collect());
+        self.progress_by_node = Some(progress_by_node.collect());
     }
 }
 

@@ -9,13 +9,14 @@ use strum::{IntoStaticStr, VariantNames};
 /// Most observers that the settings may allow: as many as a gateway knows beside the validators.
 pub const MAX_OBSERVERS: usize = axolotl_common::membership::MAX_MEMBERS;
 
-/// The load that one observer is to bear.
+/// The target load per observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LoadTarget {
-    /// Reads a second. Those that validators answer count, too.
+    /// Reads per second, including the reads that validators answer.
     ReadsPerSecond(u32),
-    /// CPU time, per cent of one core. That of other nodes says nothing about reads.
+    /// CPU time, in per cent of one core. Only observers count: the CPU time of other nodes says
+    /// nothing about reads.
     CpuPercent(u32),
 }
 
@@ -25,12 +26,14 @@ impl LoadTarget {
         u64::from(most).max(1)
     }
 
-    /// Returns how many observers bear a load. Half of what one bears is left to the validators.
+    /// Returns how many observers a load needs. A load of up to half an observer's capacity is left
+    /// to the validators.
     pub(crate) fn needed(self, load: u64) -> usize {
-        let each = self.per_node();
-        match load.saturating_mul(2) <= each {
-            true => 0,
-            false => usize::try_from(load.div_ceil(each)).unwrap_or(usize::MAX),
+        let capacity = self.per_node();
+        if load.saturating_mul(2) <= capacity {
+            0
+        } else {
+            usize::try_from(load.div_ceil(capacity)).unwrap_or(usize::MAX)
         }
     }
 }
@@ -51,7 +54,7 @@ pub struct ObserverRules {
     pub min: usize,
     /// Most observers.
     pub max: usize,
-    /// What one observer is to bear; `None`: the load changes nothing.
+    /// The target load per observer. With `None`, observers are not scaled by load.
     pub target: Option<LoadTarget>,
     /// Time for which the load must be low before observers are removed.
     pub cool_down: Duration,
@@ -66,12 +69,12 @@ pub enum ObserverEvent {
     ObserversRequested {
         /// Observers now.
         have: usize,
-        /// Number that runs at least.
+        /// The requested minimum.
         requested: usize,
         /// Desired number now.
         wanted: usize,
     },
-    /// The load takes another number of observers.
+    /// The load needs a different number of observers.
     ObserversScaled {
         /// Desired number until now.
         before: usize,
@@ -79,7 +82,7 @@ pub enum ObserverEvent {
         wanted: usize,
         /// The load, in the unit of `target`.
         load: u64,
-        /// What one observer is to bear.
+        /// The target load per observer.
         target: LoadTarget,
     },
 }

@@ -1,4 +1,4 @@
-//! Upgrades: another release on every node that the registry runs, one after the other, with the node's own data.
+//! Rolling upgrades: restarts each managed node in turn with another release and its existing data.
 //!
 //! ```text
 //! Upgrading ⇄ Paused          all run the release ──> Completed
@@ -8,12 +8,14 @@
 //! Halted                      such a node is replaced like any other that failed
 //! ```
 //!
-//! The upgrade is durable, with the node whose turn it is; each node's record names the release that it was last started
-//! with. So a registry that starts continues where the last one ended. `turns` decides whose turn it is and
-//! when, `rollout` judges the node whose turn it is, and `steps` performs the steps.
+//! The upgrade is durable, with the node whose turn it is; each node's record names the release
+//! that it was last started with. So a registry that starts continues where the last one ended.
+//! `turns` decides whose turn it is and when, `rollout` judges the node whose turn it is, and
+//! `steps` performs the steps.
 //!
-//! During its turn a node is away with notice: it is not replaced, and no validator is changed by choice. The turn ends
-//! after a time that the operator may set, and earlier when another validator fails meanwhile.
+//! During its turn a node is expected to be down: it is not replaced, and no optional change of the
+//! validators is made. The turn ends after a time that the operator may set, and earlier when
+//! another validator fails meanwhile.
 
 pub(crate) mod rollout;
 pub mod setting;
@@ -33,7 +35,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Upgrades {
     upgrade: Option<Upgrade>,
-    turn: Option<Clock>,
+    turn_clock: Option<Clock>,
     began_in_halt: bool,
     pub(crate) declared: Declared,
 }
@@ -42,7 +44,7 @@ impl Upgrades {
     pub(crate) fn restored(upgrade: Option<Upgrade>, seen: Option<SeenReleases>) -> Self {
         Self {
             upgrade,
-            turn: None,
+            turn_clock: None,
             began_in_halt: false,
             declared: Declared::restored(seen),
         }
@@ -53,7 +55,7 @@ impl Upgrades {
         self.upgrade.as_ref()
     }
 
-    /// Returns the release of a node that is added now; `None`: the one of the settings.
+    /// Returns the release of a node that is added now, or `None` for the release in the settings.
     pub fn proven(&self) -> Option<String> {
         self.for_runtime(self.last().and_then(Upgrade::proven))
     }
@@ -63,7 +65,7 @@ impl Upgrades {
         self.declared.for_runtime(release)
     }
 
-    /// Whether the operator asked this process for the upgrade while the chain was halted.
+    /// Returns whether the operator asked this process for the upgrade while the chain was halted.
     pub(crate) fn began_in_halt(&self) -> bool {
         self.began_in_halt
     }
@@ -73,31 +75,36 @@ impl Upgrades {
     }
 
     pub(crate) fn clock(&self) -> Option<&Clock> {
-        self.turn.as_ref()
+        self.turn_clock.as_ref()
     }
 
-    /// Returns the release with which a managed node is started now; `None`: the one of the settings.
+    /// Returns the release with which a managed node is started now, or `None` for the release in
+    /// the settings.
     pub(crate) fn release_for(&self, record: &StoredManagedNode) -> Option<String> {
         let Some(upgrade) = &self.upgrade else {
             return record.last_started_release.clone();
         };
+
         let has_turn = upgrade.turn.as_ref() == Some(&record.label);
         let is_revived = upgrade.phase.is_active() && upgrade.revived.contains(&record.label);
         let is_over = matches!(
             upgrade.phase,
             UpgradePhase::Completed | UpgradePhase::RolledBack
         );
-        let release = match has_turn || is_over || is_revived {
-            true => upgrade.target(),
-            false if record.spawn_attempts == 0 => upgrade.proven(),
-            false => record.last_started_release.as_deref(),
+
+        let release = if has_turn || is_over || is_revived {
+            upgrade.target()
+        } else if record.spawn_attempts == 0 {
+            upgrade.proven()
+        } else {
+            record.last_started_release.as_deref()
         };
         release.map(str::to_owned)
     }
 
     /// Returns the instance whose turn it is, and until when it may be away.
     pub(crate) fn excused(&self) -> Option<(NodeId, Now)> {
-        let (clock, upgrade) = self.turn.as_ref().zip(self.last())?;
+        let (clock, upgrade) = self.turn_clock.as_ref().zip(self.last())?;
         Some((clock.node.clone(), clock.began + upgrade.turn_timeout()))
     }
 
@@ -108,24 +115,28 @@ impl Upgrades {
 
     /// Gives the node whose turn it is its full timeout again.
     pub(crate) fn reset_clock(&mut self) {
-        self.turn = None;
+        self.turn_clock = None;
     }
 
-    /// Starts the timeout of the turn at the first attempt to stop its node. A process that cannot be killed gets no extension.
+    /// Starts the timeout of the turn at the first attempt to stop its node. A process that cannot
+    /// be killed gets no extension.
     pub(crate) fn note_stop(&mut self, now: Now) {
-        if let Some(clock) = self.turn.as_mut().filter(|clock| !clock.is_stop_sent) {
-            (clock.began, clock.is_stop_sent) = (now, true);
+        if let Some(clock) = self.turn_clock.as_mut().filter(|clock| !clock.is_stop_sent) {
+            clock.began = now;
+            clock.is_stop_sent = true;
         }
     }
 
     /// Records whether the node whose turn it is `works` with its new release.
     pub(crate) fn tick(&mut self, works: bool, now: Now) {
         let node = self.last().and_then(|upgrade| upgrade.turn.clone());
+
+        // The clock keeps running only while the turn stays with the same node.
         let before = self
-            .turn
+            .turn_clock
             .take()
             .filter(|clock| Some(&clock.node) == node.as_ref());
-        self.turn = node.map(|node| Clock {
+        self.turn_clock = node.map(|node| Clock {
             node,
             began: before.as_ref().map_or(now, |clock| clock.began),
             is_stop_sent: before.as_ref().is_some_and(|clock| clock.is_stop_sent),
@@ -134,7 +145,7 @@ impl Upgrades {
     }
 }
 
-/// The part of a turn that is lost with the process.
+/// The timing of a turn. It is not stored, so it restarts with the registry process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
     /// The managed node.

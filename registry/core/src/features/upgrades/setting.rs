@@ -1,7 +1,9 @@
-//! Follows a release that the deployment declares, as the Helm chart does with `images.node` (decision 78).
+//! Upgrades the nodes to the release that the deployment declares in the registry's settings, as
+//! the Helm chart does with `images.node` (decision 78).
 //!
-//! The first value is the baseline: nodes that no upgrade has touched keep it, whatever the setting says later. Each further value
-//! starts at most one rolling upgrade, so one that was rolled back or aborted is not tried again.
+//! The first value of that setting is the *baseline*. Nodes that no upgrade has touched keep the
+//! baseline, whatever the setting says later. Each further value starts at most one rolling
+//! upgrade and is then *settled*, so an upgrade that was rolled back or aborted is not tried again.
 
 use std::fmt;
 
@@ -20,111 +22,143 @@ use crate::{
 /// The release in the settings of this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleaseSetting {
-    /// What the runtime starts where no release is named.
+    /// The release that the runtime starts if a command names none.
     pub release: String,
-    /// Whether the deployment still declares it. During a rollout, a replica of the last revision has the last value.
+    /// Whether the deployment still declares this release. While the registry itself is rolled out,
+    /// a replica of the previous revision still has the previous value.
     pub is_current: bool,
 }
 
-/// See the [module](self).
+/// The declared release, and the values that it has had. See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Declared {
-    seen: Option<SeenReleases>,
+    seen_releases: Option<SeenReleases>,
     setting: Option<ReleaseSetting>,
-    /// Why the upgrade to a new value has not started.
-    obstacle: Option<Notice>,
+    /// Why the upgrade to a newly declared release has not started.
+    upgrade_obstacle: Option<Notice>,
 }
 
 impl Declared {
-    pub(super) fn restored(seen: Option<SeenReleases>) -> Self {
+    pub(super) fn restored(seen_releases: Option<SeenReleases>) -> Self {
         Self {
-            seen,
+            seen_releases,
             ..Self::default()
         }
     }
 
-    /// Returns what to ask the runtime for, so that it starts `release`, or else the baseline.
+    /// Returns the release to request from the runtime: `release` if given, or else the baseline.
+    /// Returns `None` if the runtime's default will do.
     pub(super) fn for_runtime(&self, release: Option<&str>) -> Option<String> {
-        let own = self.setting.as_ref().map(|setting| &setting.release);
-        let baseline = self.seen.as_ref().map(|seen| &seen.baseline);
-        let pinned = baseline.filter(|_| baseline != own).map(String::as_str);
-        release.or(pinned).map(str::to_owned)
+        let runtime_default = self.setting.as_ref().map(|setting| &setting.release);
+        let baseline = self.seen_releases.as_ref().map(|seen| &seen.baseline);
+        let pinned_baseline = baseline
+            .filter(|_| baseline != runtime_default)
+            .map(String::as_str);
+
+        release.or(pinned_baseline).map(str::to_owned)
     }
 
-    fn current(&self) -> Option<&str> {
-        let setting = self.setting.as_ref().filter(|setting| setting.is_current);
-        setting.map(|setting| setting.release.as_str())
+    /// Returns the release in this process's settings, if the deployment still declares it.
+    fn current_release(&self) -> Option<&str> {
+        self.setting
+            .as_ref()
+            .filter(|setting| setting.is_current)
+            .map(|setting| setting.release.as_str())
     }
 
-    /// Notes that the current value is to start no upgrade any more.
+    /// Marks the declared release as handled, so that it starts no further upgrade.
     pub(crate) fn settle(&mut self, out: &mut EffectCollector) {
-        if let Some((seen, release)) = self.seen.as_ref().zip(self.current()) {
-            let (baseline, settled) = (seen.baseline.clone(), release.to_owned());
-            self.put(SeenReleases { baseline, settled }, out);
+        if let Some((seen, release)) = self.seen_releases.as_ref().zip(self.current_release()) {
+            let updated = SeenReleases {
+                baseline: seen.baseline.clone(),
+                settled: release.to_owned(),
+            };
+            self.store(updated, out);
         }
     }
 
-    fn put(&mut self, seen: SeenReleases, out: &mut EffectCollector) {
-        self.obstacle = None;
-        if self.seen.as_ref() != Some(&seen) {
+    /// Clears the obstacle, and persists `seen` if it differs from what is stored.
+    fn store(&mut self, seen: SeenReleases, out: &mut EffectCollector) {
+        self.upgrade_obstacle = None;
+
+        if self.seen_releases.as_ref() != Some(&seen) {
             out.persist(StoreWrite::SeenReleases(seen.clone()));
-            self.seen = Some(seen);
+            self.seen_releases = Some(seen);
         }
     }
 }
 
-/// Takes the setting, and starts the upgrade to a new value if nothing is in its way. Called again and again.
+/// Records the setting, and starts the upgrade to a newly declared release if nothing prevents it.
+/// This is called repeatedly, so a refused upgrade is tried again.
 pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
     let is_forming = upgrader.cluster.kernel.membership.chain().is_none();
     let declared = &mut upgrader.cluster.upgrades.declared;
     declared.setting = Some(setting);
-    let Some(release) = declared.current().map(str::to_owned) else {
+    let Some(release) = declared.current_release().map(str::to_owned) else {
         return;
     };
-    // Before the genesis no release has proven itself, and a mistyped one must be correctable.
-    let Some(seen) = declared.seen.as_ref().filter(|_| !is_forming) else {
-        let (baseline, settled) = (release.clone(), release);
-        return declared.put(SeenReleases { baseline, settled }, upgrader.out);
+
+    // The first value becomes the baseline. So does every value before the genesis, because no
+    // release has proven itself yet, and the operator must be able to correct a mistyped one.
+    let Some(seen) = declared.seen_releases.as_ref().filter(|_| !is_forming) else {
+        let first_seen = SeenReleases {
+            baseline: release.clone(),
+            settled: release,
+        };
+        declared.store(first_seen, upgrader.out);
+        return;
     };
     if seen.settled == release {
-        declared.obstacle = None;
+        declared.upgrade_obstacle = None;
         return;
     }
-    let outcome = match others(upgrader.cluster, &release).is_empty() && !is_open(upgrader.cluster)
-    {
-        true => Ok(()),
-        false => start(upgrader, release),
+
+    let needs_upgrade = !other_releases(upgrader.cluster, &release).is_empty()
+        || has_open_upgrade(upgrader.cluster);
+    let outcome = if needs_upgrade {
+        start_upgrade(upgrader, release)
+    } else {
+        Ok(())
     };
-    // After the upgrade is durable. A crash between the two writes finds that upgrade open, and starts no second one.
+
+    // Settle the release only after its upgrade is stored. If the registry crashes between the two
+    // writes, the next process finds that upgrade open, and does not start a second one.
     let declared = &mut upgrader.cluster.upgrades.declared;
     match outcome {
         Ok(()) => declared.settle(upgrader.out),
-        Err(CallError::Refused(refusal)) => declared.obstacle = Some(Notice::from(&refusal)),
-        Err(error) => declared.obstacle = Some(Notice::new("refused", error.to_string())),
+        Err(CallError::Refused(refusal)) => {
+            declared.upgrade_obstacle = Some(Notice::from(&refusal));
+        }
+        Err(error) => declared.upgrade_obstacle = Some(Notice::new("refused", error.to_string())),
     }
 }
 
-fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> {
-    let chain = upgrader.cluster.kernel.membership.chain();
-    let sizes = chain.map(|chain| (chain.validators.len(), chain.validators.quorum()));
-    // A request on a halted chain would imply --allow-stop, which only an operator may give.
-    if let Some((n, quorum)) = sizes.filter(|(n, quorum)| n <= quorum) {
-        let voting = n - 1;
-        let lack = QuorumShortfall::Restart {
-            voting_during_restart: voting,
-            validator_count: n,
-            quorum,
-        };
-        return Err(CallRefusal::UpgradeStopsChain {
-            quorum_shortfall: lack,
+/// Starts the upgrade to `release`, unless that upgrade is already open.
+fn start_upgrade(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> {
+    // Refuse here if the quorum needs every validator. On a halted chain `Upgrader::begin` would
+    // imply `--allow-stop`, which only an operator may give.
+    if let Some(chain) = upgrader.cluster.kernel.membership.chain() {
+        let validator_count = chain.validators.len();
+        let quorum = chain.validators.quorum();
+        if validator_count <= quorum {
+            let quorum_shortfall = QuorumShortfall::Restart {
+                voting_during_restart: validator_count - 1,
+                validator_count,
+                quorum,
+            };
+            return Err(CallRefusal::UpgradeStopsChain { quorum_shortfall }.into());
         }
-        .into());
     }
-    let last = upgrader.cluster.upgrades.last();
-    // An operator may have paused it, or allowed it to stop the chain.
-    if is_open(upgrader.cluster) && last.and_then(|last| last.target()) == Some(&release) {
+
+    // Leave an open upgrade to the same release as it is. An operator may have paused it, or
+    // allowed it to stop the chain, and a new request would undo that.
+    let last_upgrade = upgrader.cluster.upgrades.last();
+    let is_already_open = has_open_upgrade(upgrader.cluster)
+        && last_upgrade.and_then(|last| last.target()) == Some(&release);
+    if is_already_open {
         return Ok(());
     }
+
     let request = UpgradeRequest {
         release: release.clone(),
         max_unavailable: 1,
@@ -136,59 +170,73 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
     Ok(())
 }
 
-fn is_open(cluster: &Cluster) -> bool {
-    let last = cluster.upgrades.last();
-    last.is_some_and(|last| last.phase.is_active() || last.phase == UpgradePhase::Paused)
+/// Returns whether an upgrade is in progress or paused.
+fn has_open_upgrade(cluster: &Cluster) -> bool {
+    cluster
+        .upgrades
+        .last()
+        .is_some_and(|last| last.phase.is_active() || last.phase == UpgradePhase::Paused)
 }
 
-/// Returns the other releases that nodes run, or would be restarted with.
-fn others(cluster: &Cluster, release: &str) -> Vec<String> {
+/// Returns the releases other than `release` that managed nodes run, or would be restarted with.
+fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
     let upgrades = &cluster.upgrades;
-    let baseline = upgrades.declared.seen.as_ref().map(|seen| &seen.baseline);
-    let wanted = cluster.kernel.fleet.managed().values();
-    let mut found: Vec<String> = wanted
+    let seen_releases = upgrades.declared.seen_releases.as_ref();
+    let baseline = seen_releases.map(|seen| &seen.baseline);
+
+    let mut releases: Vec<String> = cluster
+        .kernel
+        .fleet
+        .managed()
+        .values()
         .filter(|managed| managed.should_run())
         .filter_map(|managed| upgrades.release_for(&managed.record).or(baseline.cloned()))
         .filter(|other| other != release)
         .collect();
-    found.sort();
-    found.dedup();
-    found
+    releases.sort();
+    releases.dedup();
+    releases
 }
 
-/// The nodes do not run the declared release, and no upgrade is taking them there.
+/// A difference between the declared release and what the nodes run, which no upgrade is resolving.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Drift {
     /// The declared release.
     pub release: String,
-    /// What the nodes run.
+    /// The other releases that nodes run.
     pub running: Vec<String>,
-    /// Why the upgrade has not started; `None` if it was rolled back, or one by command came later.
+    /// Why the upgrade has not started; `None` if it was rolled back, or if an operator later
+    /// requested another upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Notice>,
 }
 
 impl Drift {
+    /// Returns the drift of this cluster, if there is any.
     pub(crate) fn of(cluster: &Cluster) -> Option<Self> {
         let declared = &cluster.upgrades.declared;
-        let release = declared.current()?;
-        let running = others(cluster, release);
-        let is_due = declared.obstacle.is_some() || !is_open(cluster);
-        (is_due && !running.is_empty()).then(|| Self {
+        let release = declared.current_release()?;
+        let running = other_releases(cluster, release);
+
+        // Mixed releases are expected during an upgrade, unless the declared release is blocked.
+        let should_warn = declared.upgrade_obstacle.is_some() || !has_open_upgrade(cluster);
+        (should_warn && !running.is_empty()).then(|| Self {
             release: release.to_owned(),
             running,
-            obstacle: declared.obstacle.clone(),
+            obstacle: declared.upgrade_obstacle.clone(),
         })
     }
 }
 
 impl fmt::Display for Drift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (release, running) = (&self.release, self.running.join(", "));
+        let release = &self.release;
+        let running = self.running.join(", ");
         write!(
             f,
             "KUBERNETES_IMAGE (in Helm, images.node) is {release}, but nodes run {running}"
         )?;
+
         match &self.obstacle {
             Some(obstacle) => write!(f, "; the upgrade cannot start: {obstacle}"),
             None => write!(

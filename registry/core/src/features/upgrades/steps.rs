@@ -1,5 +1,8 @@
-//! Performs the steps of an upgrade. The turn of a node is durable before the node is stopped, and its release before it
-//! is started (`InstanceHandler::start`).
+//! Performs the steps of an upgrade, and the operator's requests about it.
+//!
+//! Nodes are upgraded one at a time. A node's *turn* lasts from its restart until it has proven
+//! that it works. The turn is durable before the node is stopped, and the node's new release is
+//! durable before the node is started (`InstanceHandler::start`).
 
 use std::time::Duration;
 
@@ -34,7 +37,7 @@ pub(crate) struct Upgrader<'a> {
 }
 
 impl Upgrader<'_> {
-    /// Stores the upgrade.
+    /// Stores the upgrade, and asks for a new plan.
     pub(crate) fn put(&mut self, upgrade: Upgrade) {
         self.cluster.upgrades.put(upgrade, self.out);
         let now = self.out.input_time.now;
@@ -42,13 +45,15 @@ impl Upgrader<'_> {
         self.out.push(Effect::Replan);
     }
 
+    /// Emits an event of the upgrade.
     pub(crate) fn event(&mut self, event: UpgradeEvent) {
         self.out.event(&ClusterEvent::Upgrade(event));
     }
 
     /// Performs a step. Returns the command for the runtime, if there is one.
     pub(crate) fn perform(&mut self, step: UpgradeStep) -> Option<RuntimeCommand> {
-        // An operator may have decided otherwise since the plan was made.
+        // Each step is checked against the current upgrade, because an operator may have changed
+        // the upgrade since the plan was made.
         let upgrade = self.cluster.upgrades.last().cloned()?;
         match step {
             UpgradeStep::Restart(node) => return self.restart(upgrade, node),
@@ -80,86 +85,82 @@ impl Upgrader<'_> {
         None
     }
 
+    /// Starts or continues the turn of a node, and returns the command that stops the node.
     fn restart(&mut self, upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
-        let is_other = managed.record.last_started_release.as_deref() != upgrade.target();
-        let may_begin = upgrade.phase.is_active() && upgrade.turn.is_none();
+        let runs_target = managed.record.last_started_release.as_deref() == upgrade.target();
+        let may_start_turn = upgrade.phase.is_active() && upgrade.turn.is_none();
         let has_turn = upgrade.turn.as_ref() == Some(&node);
-        if !is_other || !(may_begin || has_turn) {
+        if runs_target || !(may_start_turn || has_turn) {
             return None;
         }
-        if may_begin {
+
+        if may_start_turn {
             self.put(Upgrade {
                 turn: Some(node.clone()),
                 ..upgrade
             });
-            let node = node.clone();
-            self.event(UpgradeEvent::UpgradeRestarts { node });
+            self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
         }
-        follow_turn(self.cluster, self.out.input_time.now);
-        self.cluster.upgrades.note_stop(self.out.input_time.now);
-        self.cluster
-            .kernel
-            .fleet
-            .order_stop(&node, self.out)
-            .map(RuntimeCommand::Stop)
+
+        let now = self.out.input_time.now;
+        follow_turn(self.cluster, now);
+        self.cluster.upgrades.note_stop(now);
+
+        let fleet = &mut self.cluster.kernel.fleet;
+        fleet.order_stop(&node, self.out).map(RuntimeCommand::Stop)
     }
 
+    /// Gives a failed node of a halted chain the target release without waiting for its turn.
+    /// Returns the command that stops the node.
     fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
-        if !upgrade.phase.is_active()
-            || managed.record.last_started_release.as_deref() == upgrade.target()
-        {
+        let runs_target = managed.record.last_started_release.as_deref() == upgrade.target();
+        if !upgrade.phase.is_active() || runs_target {
             return None;
         }
+
         if !upgrade.revived.contains(&node) {
             upgrade.revived.push(node.clone());
             self.put(upgrade);
             self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
         }
-        self.cluster.kernel.fleet.forget_crashes(&node);
-        self.cluster
-            .kernel
-            .fleet
-            .order_stop(&node, self.out)
-            .map(RuntimeCommand::Stop)
+
+        let fleet = &mut self.cluster.kernel.fleet;
+        fleet.forget_crashes(&node);
+        fleet.order_stop(&node, self.out).map(RuntimeCommand::Stop)
     }
 
-    /// Ends a turn that went badly: the node goes back first, then those before it.
+    /// Handles the failure of a node. The node is rolled back first, then those that were upgraded
+    /// before it. If a rollback is impossible or would not help, the upgrade halts instead.
     fn fail(&mut self, upgrade: Upgrade, node: NodeId, why: Setback) {
-        let is_back = upgrade.phase == UpgradePhase::RollingBack;
-        let converted = rollout::converted(&self.cluster.kernel, &upgrade).map(|(node, found)| {
-            let known = upgrade.data_format;
-            (node, Setback::DataConverted { found, known })
-        });
-        let barrier = converted.or_else(|| {
-            let (fork, known) = (
-                rollout::fork_between(&self.cluster.kernel, &upgrade)?,
-                upgrade.fork,
-            );
-            Some((node.clone(), Setback::ForkActivated { fork, known }))
-        });
-        let barrier = barrier.or_else(|| {
-            rollout::params_between(&self.cluster.kernel, &upgrade)
-                .then(|| (node.clone(), Setback::ParamsChanged))
-        });
-        if is_back
-            || barrier.is_some()
-            || rollout::is_previous_failing(&self.cluster.kernel, &upgrade, self.out.input_time.now)
-        {
-            let (node, why) = barrier.unwrap_or((node, why));
+        let is_rolling_back = upgrade.phase == UpgradePhase::RollingBack;
+        let rollback_obstacle = self.rollback_obstacle(&upgrade, &node);
+        let now = self.out.input_time.now;
+
+        let must_halt = is_rolling_back
+            || rollback_obstacle.is_some()
+            || rollout::is_previous_failing(&self.cluster.kernel, &upgrade, now);
+        if must_halt {
+            let (node, why) = rollback_obstacle.unwrap_or((node, why));
             self.put(Upgrade {
                 phase: UpgradePhase::Halted,
                 turn: None,
-                // Those of a rollback say nothing against the previous release.
-                revived: if is_back { Vec::new() } else { upgrade.revived },
+                // `Upgrade::proven` takes revived nodes as evidence against the previous release.
+                // Nodes that were revived during a rollback are no such evidence.
+                revived: if is_rolling_back {
+                    Vec::new()
+                } else {
+                    upgrade.revived
+                },
                 fault: Some((node.clone(), why.clone())),
                 ..upgrade
             });
             self.event(UpgradeEvent::UpgradeHalted { node, why });
             return;
         }
-        // The time for its way back begins now.
+
+        // Give the node the full timeout for its rollback.
         self.cluster.upgrades.reset_clock();
         self.put(Upgrade {
             phase: UpgradePhase::RollingBack,
@@ -169,9 +170,31 @@ impl Upgrader<'_> {
         self.event(UpgradeEvent::UpgradeFailed { node, why });
     }
 
+    /// Returns why the previous release can no longer run, and the node to name in the report.
+    fn rollback_obstacle(
+        &self,
+        upgrade: &Upgrade,
+        failed_node: &NodeId,
+    ) -> Option<(NodeId, Setback)> {
+        let kernel = &self.cluster.kernel;
+
+        if let Some((converted_node, found)) = rollout::converted(kernel, upgrade) {
+            let known = upgrade.data_format;
+            return Some((converted_node, Setback::DataConverted { found, known }));
+        }
+        if let Some(fork) = rollout::fork_between(kernel, upgrade) {
+            let known = upgrade.fork;
+            return Some((failed_node.clone(), Setback::ForkActivated { fork, known }));
+        }
+        rollout::params_between(kernel, upgrade)
+            .then(|| (failed_node.clone(), Setback::ParamsChanged))
+    }
+
+    /// Completes the upgrade or its rollback, if every node runs the target release.
     fn finish(&mut self, upgrade: Upgrade) {
         let is_done = upgrade.turn.is_none()
             && rollout::runs_other_release(&self.cluster.kernel, &upgrade).is_empty();
+
         let (phase, event) = match upgrade.phase {
             UpgradePhase::Upgrading => {
                 let release = upgrade.name.clone();
@@ -183,123 +206,144 @@ impl Upgrader<'_> {
             }
             _ => return,
         };
+
         if is_done {
             self.put(Upgrade { phase, ..upgrade });
             self.event(event);
         }
     }
 
-    /// Begins an upgrade, or changes the terms of the one under way. `release` is the requested one, as the runtime starts
-    /// it.
+    /// Starts an upgrade, or resumes the open upgrade to the same release with new options.
+    /// `release` is the requested release, in the form in which the runtime starts it.
     pub(crate) fn begin(
         &mut self,
         request: &UpgradeRequest,
         release: String,
     ) -> Result<UpgradeEvent, CallError> {
-        check(request)?;
-        let Some(chain) = self.cluster.kernel.membership.chain() else {
+        validate_request(request)?;
+        let kernel = &self.cluster.kernel;
+        let Some(chain) = kernel.membership.chain() else {
             return Err(CallRefusal::StillForming.into());
         };
-        let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
-        let is_halted = self.cluster.kernel.chain_progress.is_halted();
-        let is_needed = n <= quorum;
-        let allow_stop = request.allow_chain_halt || (is_needed && is_halted);
-        if is_needed && !allow_stop {
-            let voting = n - 1;
-            let lack = QuorumShortfall::Restart {
-                voting_during_restart: voting,
-                validator_count: n,
+
+        // If the quorum needs every validator, each restart stops the chain. The operator must
+        // allow that, unless the chain is already halted.
+        let validator_count = chain.validators.len();
+        let quorum = chain.validators.quorum();
+        let is_halted = kernel.chain_progress.is_halted();
+        let restart_stops_chain = validator_count <= quorum;
+        let allow_stop = request.allow_chain_halt || (restart_stops_chain && is_halted);
+        if restart_stops_chain && !allow_stop {
+            let quorum_shortfall = QuorumShortfall::Restart {
+                voting_during_restart: validator_count - 1,
+                validator_count,
                 quorum,
             };
-            return Err(CallRefusal::UpgradeStopsChain {
-                quorum_shortfall: lack,
-            }
-            .into());
+            return Err(CallRefusal::UpgradeStopsChain { quorum_shortfall }.into());
         }
-        let managed = self
-            .cluster
-            .kernel
-            .fleet
-            .managed()
+
+        let managed_nodes = kernel.fleet.managed();
+        let node_count = managed_nodes
             .values()
-            .filter(|m| m.should_run());
-        let nodes = managed.count();
-        if nodes == 0 {
+            .filter(|managed| managed.should_run())
+            .count();
+        if node_count == 0 {
             return Err(CallRefusal::NothingToUpgrade.into());
         }
-        let last = self.cluster.upgrades.last();
-        let open = last.filter(|last| last.phase.is_active() || last.phase == UpgradePhase::Paused);
-        let is_same =
-            |open: &Upgrade| open.release == release && open.phase != UpgradePhase::RollingBack;
-        let terms = |upgrade: Upgrade| Upgrade {
-            allow_stop,
-            node_timeout: Duration::from_secs(request.node_timeout_s),
-            ..upgrade
-        };
-        let mut wanted = self
-            .cluster
-            .kernel
-            .fleet
-            .managed()
-            .values()
-            .filter(|m| m.should_run());
-        if open.is_none()
-            && wanted.all(|m| m.record.last_started_release.as_ref() == Some(&release))
-        {
+
+        let last_upgrade = self.cluster.upgrades.last();
+        let open_upgrade = last_upgrade
+            .filter(|last| last.phase.is_active() || last.phase == UpgradePhase::Paused);
+        let is_already_upgraded = open_upgrade.is_none()
+            && managed_nodes
+                .values()
+                .filter(|managed| managed.should_run())
+                .all(|managed| managed.record.last_started_release.as_ref() == Some(&release));
+        if is_already_upgraded {
             let release = request.release.clone();
             return Err(CallRefusal::RunsRelease { release }.into());
         }
-        let upgrade = match open {
-            Some(open) if is_same(open) => Upgrade {
-                phase: UpgradePhase::Upgrading,
-                ..open.clone()
-            },
+
+        let upgrade = match open_upgrade {
+            Some(open) if open.release == release && open.phase != UpgradePhase::RollingBack => {
+                Upgrade {
+                    phase: UpgradePhase::Upgrading,
+                    ..open.clone()
+                }
+            }
+            // A new upgrade may replace an open one only while the chain is halted.
             Some(open) if !is_halted => {
                 let release = open.name.clone();
                 return Err(CallRefusal::UpgradeUnderWay { release }.into());
             }
-            _ => {
-                let versions = self.cluster.kernel.nodes.all().values().filter_map(|node| {
-                    self.cluster.kernel.fleet.managed_of(&node.record)?;
-                    Some(node.record.supported_versions)
-                });
-                let versions: Vec<SupportedVersions> = versions.collect();
-                let formats = versions.iter().map(|versions| versions.data_format);
-                let forks = versions.iter().map(|versions| versions.newest_fork);
-                let params = versions
-                    .iter()
-                    .map(|versions| versions.newest_params_version);
-                Upgrade {
-                    release,
-                    name: request.release.clone(),
-                    previous: last.and_then(Upgrade::proven).map(str::to_owned),
-                    phase: UpgradePhase::Upgrading,
-                    allow_stop: false,
-                    node_timeout: Duration::ZERO,
-                    data_format: match last {
-                        // Some nodes may run the release that did not work, and the way back leads to the one before it.
-                        Some(last) if last.phase == UpgradePhase::Halted || open.is_some() => {
-                            last.data_format
-                        }
-                        _ => formats.max().unwrap_or_default(),
-                    },
-                    fork: forks.max().unwrap_or_default(),
-                    params: params.max().unwrap_or_default(),
-                    turn: None,
-                    fault: None,
-                    revived: Vec::new(),
-                }
-            }
+            _ => self.new_upgrade(request, release, open_upgrade.is_some()),
         };
+
         self.cluster.upgrades.note_request(is_halted);
-        self.put(terms(upgrade));
-        let release = request.release.clone();
-        Ok(UpgradeEvent::UpgradeStarted { release, nodes })
+        self.put(Upgrade {
+            allow_stop,
+            node_timeout: Duration::from_secs(request.node_timeout_s),
+            ..upgrade
+        });
+        Ok(UpgradeEvent::UpgradeStarted {
+            release: request.release.clone(),
+            nodes: node_count,
+        })
+    }
+
+    /// Returns a new upgrade to `release`. It records what the nodes' current release supports,
+    /// which later decides whether a rollback is possible. The caller sets `allow_stop` and
+    /// `node_timeout`.
+    fn new_upgrade(
+        &self,
+        request: &UpgradeRequest,
+        release: String,
+        replaces_open_upgrade: bool,
+    ) -> Upgrade {
+        let kernel = &self.cluster.kernel;
+        let last_upgrade = self.cluster.upgrades.last();
+
+        let versions: Vec<SupportedVersions> = kernel
+            .nodes
+            .all()
+            .values()
+            .filter(|node| kernel.fleet.managed_of(&node.record).is_some())
+            .map(|node| node.record.supported_versions)
+            .collect();
+        let data_formats = versions.iter().map(|supported| supported.data_format);
+        let forks = versions.iter().map(|supported| supported.newest_fork);
+        let params_versions = versions
+            .iter()
+            .map(|supported| supported.newest_params_version);
+
+        let data_format = match last_upgrade {
+            // After an unfinished upgrade some nodes may run the release that did not work. A
+            // rollback leads to the release before that one, so keep the format recorded for it.
+            Some(last) if last.phase == UpgradePhase::Halted || replaces_open_upgrade => {
+                last.data_format
+            }
+            _ => data_formats.max().unwrap_or_default(),
+        };
+
+        Upgrade {
+            release,
+            name: request.release.clone(),
+            previous: last_upgrade.and_then(Upgrade::proven).map(str::to_owned),
+            phase: UpgradePhase::Upgrading,
+            allow_stop: false,
+            node_timeout: Duration::ZERO,
+            data_format,
+            fork: forks.max().unwrap_or_default(),
+            params: params_versions.max().unwrap_or_default(),
+            turn: None,
+            fault: None,
+            revived: Vec::new(),
+        }
     }
 
     /// Pauses, resumes or aborts the upgrade.
     pub(crate) fn change(&mut self, change: UpgradeChange) -> Result<UpgradeEvent, CallError> {
-        let fits = |upgrade: &Upgrade| {
+        let allows_change = |upgrade: &Upgrade| {
             matches!(
                 (change, upgrade.phase),
                 (UpgradeChange::Pause, UpgradePhase::Upgrading)
@@ -310,79 +354,87 @@ impl Upgrader<'_> {
                     )
             )
         };
-        let Some(upgrade) = self.cluster.upgrades.last().cloned().filter(fits) else {
+        let Some(upgrade) = self.cluster.upgrades.last().cloned().filter(allows_change) else {
             return Err(CallRefusal::NoUpgrade.into());
         };
+
         let (phase, event) = match change {
             UpgradeChange::Pause => (UpgradePhase::Paused, UpgradeEvent::UpgradePaused),
             UpgradeChange::Resume => (UpgradePhase::Upgrading, UpgradeEvent::UpgradeResumed),
             UpgradeChange::Abort => {
                 if let Some((node, found)) = rollout::converted(&self.cluster.kernel, &upgrade) {
-                    let known = upgrade.data_format;
                     return Err(CallRefusal::NoWayBack {
                         node,
                         current_data_format: found,
-                        newest_rollback_data_format: known,
+                        newest_rollback_data_format: upgrade.data_format,
                     }
                     .into());
                 }
                 if let Some(fork) = rollout::fork_between(&self.cluster.kernel, &upgrade) {
-                    let known = upgrade.fork;
                     return Err(CallRefusal::ForkPreventsRollback {
                         fork,
-                        previous_release_newest_fork: known,
+                        previous_release_newest_fork: upgrade.fork,
                     }
                     .into());
                 }
                 if rollout::params_between(&self.cluster.kernel, &upgrade) {
                     return Err(CallRefusal::ParamsPreventRollback.into());
                 }
-                // The node whose turn it is goes back first, and has the whole time for it.
+
+                // The node whose turn it is gets rolled back first. Give it the full timeout.
                 self.cluster.upgrades.reset_clock();
                 (UpgradePhase::RollingBack, UpgradeEvent::UpgradeAborted)
             }
         };
+
         self.put(Upgrade { phase, ..upgrade });
         Ok(event)
     }
 }
 
-/// Follows the node whose turn it is. Called before each plan.
+/// Updates the clock of the node whose turn it is. This is called before each plan.
 pub(crate) fn follow_turn(cluster: &mut Cluster, now: Now) {
-    let turn = cluster
+    let node_in_turn = cluster
         .upgrades
         .last()
         .and_then(|upgrade| upgrade.turn.as_ref());
-    let works = turn.is_some_and(|node| rollout::works_with_target(cluster, node));
-    if turn.is_some_and(|node| rollout::awaits_quorum(cluster, node, now)) {
+    let is_working = node_in_turn.is_some_and(|node| rollout::works_with_target(cluster, node));
+
+    // A node cannot prove its release while too few other validators vote, so that time must not
+    // count towards its timeout.
+    if node_in_turn.is_some_and(|node| rollout::awaits_quorum(cluster, node, now)) {
         cluster.upgrades.reset_clock();
     }
-    cluster.upgrades.tick(works, now);
+    cluster.upgrades.tick(is_working, now);
 }
 
-fn check(request: &UpgradeRequest) -> Result<(), CallRefusal> {
+/// Checks that each field of the request is within its limits.
+fn validate_request(request: &UpgradeRequest) -> Result<(), CallRefusal> {
     let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
+
     let release = &request.release;
     if release.is_empty() {
         return invalid("release", RequestFieldFault::Missing);
     }
     if release.len() > MAX_RELEASE_LEN || release.chars().any(char::is_control) {
-        let max = MAX_RELEASE_LEN;
-        return invalid(
-            "release",
-            RequestFieldFault::Characters {
-                max_characters: max,
-            },
-        );
+        let fault = RequestFieldFault::Characters {
+            max_characters: MAX_RELEASE_LEN,
+        };
+        return invalid("release", fault);
     }
+
     if request.max_unavailable != 1 {
-        let (min, max) = (1, 1);
-        return invalid("max_unavailable", RequestFieldFault::Count { min, max });
+        let fault = RequestFieldFault::Count { min: 1, max: 1 };
+        return invalid("max_unavailable", fault);
     }
+
     let (min, max) = NODE_TIMEOUT_S;
     if !(min..=max).contains(&request.node_timeout_s) {
-        let (min, max) = (min as usize, max as usize);
-        return invalid("node_timeout_s", RequestFieldFault::Count { min, max });
+        let fault = RequestFieldFault::Count {
+            min: min as usize,
+            max: max as usize,
+        };
+        return invalid("node_timeout_s", fault);
     }
     Ok(())
 }

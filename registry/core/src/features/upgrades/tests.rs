@@ -26,7 +26,7 @@ fn code(refused: Result<String, CallError>) -> String {
 }
 
 #[test]
-fn one_node_after_the_other_and_the_leader_last() {
+fn nodes_are_upgraded_one_at_a_time_and_the_leader_last() {
     let mut network = Network::new(4);
     assert_eq!(code(network.upgrade("good", false)), "upgrade_started");
     network.run(LONG, |network| {
@@ -78,7 +78,7 @@ fn a_bad_release_is_rolled_back_at_the_first_node() {
 }
 
 #[test]
-fn no_node_goes_back_across_a_fork() {
+fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
     let mut network = Network::new(4);
     assert_eq!(code(network.activate(100_000)), "fork_unknown");
     network.upgrade("good", false).unwrap();
@@ -107,7 +107,7 @@ fn no_node_goes_back_across_a_fork() {
 }
 
 #[test]
-fn parameters_change_between_releases_that_know_them() {
+fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
     let mut network = Network::new(4);
     let (gas, signed) = (Some(30_000_000), "epoch_signed");
     assert_eq!(code(network.set_gas_limit(gas, None)), "params_unknown");
@@ -156,7 +156,7 @@ fn parameters_change_between_releases_that_know_them() {
 }
 
 #[test]
-fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels() {
+fn a_pending_parameter_record_blocks_no_upgrade_and_a_late_withdrawal_becomes_a_cancellation() {
     use axolotl_common::ParamsChange;
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();
@@ -185,7 +185,7 @@ fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels(
 }
 
 #[test]
-fn no_record_that_cancels_a_fork_outlives_its_height() {
+fn a_record_that_cancels_a_fork_expires_at_the_activation_height() {
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();
     network.run(LONG, |network| {
@@ -198,7 +198,7 @@ fn no_record_that_cancels_a_fork_outlives_its_height() {
 }
 
 #[test]
-fn a_registry_that_starts_goes_on_with_the_upgrade() {
+fn a_restarted_registry_continues_the_upgrade() {
     for restart_at in (1..60).step_by(7) {
         let mut network = Network::new(4);
         network.upgrade("good", false).unwrap();
@@ -218,7 +218,7 @@ fn a_registry_that_starts_goes_on_with_the_upgrade() {
 
 /// It does not know yet who votes.
 #[test]
-fn a_registry_that_starts_waits_for_reports() {
+fn a_restarted_registry_waits_for_heartbeats_before_it_upgrades_a_node() {
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();
     network.crash(2);
@@ -284,7 +284,7 @@ fn three_validators_are_upgraded_only_where_the_chain_may_stop() {
 
 /// Nobody else is heard then: the registry does not take itself for cut off.
 #[test]
-fn a_single_validator_goes_back_too() {
+fn the_only_validator_is_rolled_back_if_its_release_hangs() {
     let mut network = Network::new(1);
     network.upgrade("hangs", true).unwrap();
     network.run(LONG, |network| {
@@ -294,7 +294,7 @@ fn a_single_validator_goes_back_too() {
 }
 
 #[test]
-fn a_node_whose_data_was_converted_does_not_go_back() {
+fn a_node_whose_data_was_converted_is_not_rolled_back() {
     let mut network = Network::new(4);
     network.upgrade("converts", false).unwrap();
     network.run(LONG, |network| {
@@ -377,7 +377,7 @@ fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
 }
 
 #[test]
-fn a_registry_that_starts_has_seen_no_node() {
+fn a_restarted_registry_shows_nodes_as_never_seen() {
     let mut network = Network::new(4);
     network.restart_registry();
     assert_eq!(
@@ -391,7 +391,7 @@ proptest! {
 
     /// The network itself checks at each stop that the others are a quorum, and that no other node is away by choice.
     #[test]
-    fn whatever_fails_meanwhile_the_others_are_a_quorum_and_it_ends(
+    fn under_random_crashes_an_upgrade_keeps_a_quorum_and_terminates(
         n in 4..=7u64,
         release in prop::sample::select(vec!["good", "crashes", "hangs", "mute"]),
         // Each node crashes once at most: more would be a crash loop, which costs the seat.

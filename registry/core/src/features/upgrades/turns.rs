@@ -1,10 +1,16 @@
-//! Whose turn an upgrade is, and when.
+//! Decides which node an upgrade restarts next, and when. A node's *turn* lasts from its restart
+//! until it has proven that it works with the target release.
 //!
-//! A validator that votes is restarted only while all others vote by recent reports, the rest is a quorum or the operator has
-//! allowed the chain to stop, and nothing else is being done about nodes or validators. So no other disruption is voluntary
-//! at that time, and a failure meanwhile meets a chain that was whole. Nodes that do not vote come first, then validators that
-//! are behind, then followers, the newest first, then the leader. A spare that is still syncing comes last, and
-//! finishes that first.
+//! A voting validator is restarted only while:
+//! - all other validators vote, according to recent reports;
+//! - those others form a quorum, or the operator has allowed the chain to stop; and
+//! - no other change of nodes or validators is in progress.
+//!
+//! So the restart is the only voluntary disruption at that time, and a failure during it hits a
+//! chain that was otherwise healthy.
+//!
+//! Nodes that do not vote go first, then validators that are behind, then followers (newest first),
+//! then the leader. A spare that is still syncing goes last, after it has finished syncing.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -23,32 +29,34 @@ use crate::{
     types::plan::{Plan, PlanAction, PlanWaitReason, QuorumShortfall},
 };
 
-/// Time that a restarted validator has to vote when another one fails meanwhile: what a start takes, and some more.
-const HURRIED_AFTER: Duration = Duration::from_secs(10);
+/// The shortened time in which a restarted validator must vote if another validator fails
+/// meanwhile. It is the duration of a start, plus a margin.
+const SHORTENED_TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The upgrade, as the planner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rollout {
-    /// Phase.
+    /// The phase of the upgrade.
     pub(crate) phase: UpgradePhase,
     /// Whether the chain may stop while a validator is restarted.
     pub(crate) allow_stop: bool,
-    /// The node whose turn it is.
+    /// The turn in progress.
     pub(crate) turn: Option<Turn>,
-    /// Managed nodes that run another release than they are to run.
+    /// The managed nodes that do not run the target release yet.
     pub(crate) others: Vec<NodeId>,
-    /// Those of them that get the release without a turn, because they are down and the chain is halted.
+    /// The nodes among `others` that are to be *revived*: they get the target release without a
+    /// turn, because they are down and the chain is halted.
     pub(crate) to_revive: Vec<NodeId>,
-    /// Whether nodes got it that way, and no block has proven it yet.
+    /// Whether nodes were revived, and no block has proven their release yet.
     pub(crate) awaits_blocks: bool,
-    /// One of those nodes with which the release has failed.
+    /// A revived node that has failed with the target release too.
     pub(crate) relapse: Option<(NodeId, Setback)>,
 }
 
-/// The turn of a node.
+/// The turn of a node: its restart, and the wait until it works with the target release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Turn {
-    /// Whether the other validators that vote would be a quorum with this one.
+    /// Whether the other voting validators would form a quorum together with this node.
     pub(crate) has_quorum: bool,
     /// Whether the node has failed with the new release, and is to be rolled back.
     pub(crate) has_failed: bool,
@@ -56,9 +64,9 @@ pub(crate) struct Turn {
     pub(crate) node: NodeId,
     /// When the turn began, or when this process started.
     pub(crate) began: Now,
-    /// By when the node must vote.
+    /// The deadline by which the node must vote.
     pub(crate) until: Now,
-    /// State of the node.
+    /// How far the node has come.
     pub(crate) stage: TurnStage,
 }
 
@@ -67,23 +75,23 @@ pub(crate) struct Turn {
 pub(crate) enum TurnStage {
     /// The node is to be restarted.
     Due,
-    /// The node starts, and does not vote yet.
+    /// The node is starting, and does not vote yet.
     Away,
-    /// The node says that it votes. From this time on, votes of it prove it.
+    /// The node reports that it votes, but has not proven that yet.
     Votes {
-        /// The time.
+        /// A vote of the node that arrives at or after this time counts as proof.
         proven_from: Now,
     },
     /// The node has voted for long enough.
     Passed,
-    /// Nobody wants the node to run any more.
+    /// The node is no longer meant to run.
     Gone,
-    /// The node did not come back as it should.
+    /// The node did not return to service after its restart.
     Failed(Setback),
 }
 
 impl Rollout {
-    /// Returns the restart that the kernel's planner is to leave alone.
+    /// Returns the restart in progress, with which the kernel's planner must not interfere.
     pub(crate) fn restart(&self) -> Option<PlannedInstanceRestart<'_>> {
         let turn = self.turn.as_ref()?;
         Some(PlannedInstanceRestart {
@@ -93,18 +101,20 @@ impl Rollout {
     }
 }
 
-/// Plans the restarts that wait for nothing.
+/// Plans the immediate restart of the failed nodes of a halted chain. Also reports a node that has
+/// failed again after such a restart.
 pub(crate) fn revive(rollout: Option<&Rollout>, plan: &mut Plan) {
     let Some(rollout) = rollout else {
         return;
     };
-    let steps = rollout.to_revive.iter().cloned().map(UpgradeStep::Revive);
+
+    let revivals = rollout.to_revive.iter().cloned().map(UpgradeStep::Revive);
     let failure = rollout
         .relapse
         .clone()
         .map(|(node, why)| UpgradeStep::Failed { node, why });
     plan.actions
-        .extend(steps.chain(failure).map(PlanAction::Upgrade));
+        .extend(revivals.chain(failure).map(PlanAction::Upgrade));
 }
 
 /// Plans the next step of an upgrade.
@@ -112,154 +122,173 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
     let Some(rollout) = rollout else {
         return;
     };
-    let place = match &rollout.turn {
-        Some(turn) if turn.stage != TurnStage::Due => return follow(view, turn, plan),
+
+    let instance_to_restart = match &rollout.turn {
+        Some(turn) if turn.stage != TurnStage::Due => return continue_turn(view, turn, plan),
         Some(turn) => view
             .observed
             .instances
             .iter()
-            .find(|p| p.label == turn.node),
+            .find(|instance| instance.label == turn.node),
         None if !rollout.phase.is_active() => return,
         None if rollout.awaits_blocks => {
-            return plan
-                .wait_reasons
+            plan.wait_reasons
                 .push(PlanWaitReason::Upgrade(Hold::UpgradeNeedsBlocks));
+            return;
         }
-        None => next(view, rollout),
+        None => next_instance(view, rollout),
     };
-    let Some(place) = place else {
+    let Some(instance) = instance_to_restart else {
         plan.actions.push(PlanAction::Upgrade(UpgradeStep::Finish));
         return;
     };
-    match hold(view, rollout, place, plan) {
+
+    match reason_to_wait(view, rollout, instance, plan) {
         Some(hold) => {
             plan.wait_reasons.push(PlanWaitReason::Upgrade(hold));
             plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
         }
         None => {
-            let step = UpgradeStep::Restart(place.label.clone());
+            let step = UpgradeStep::Restart(instance.label.clone());
             plan.actions.push(PlanAction::Upgrade(step));
         }
     }
 }
 
-/// Whether a validator runs as this instance.
+/// Returns whether the validator in `seat` runs as the instance with this label.
 fn runs_as(seat: &Seat, label: &NodeId) -> bool {
     seat.instance_label.as_ref() == Some(label)
 }
 
-/// What the restart of an instance costs the chain; the least comes first.
+/// What the restart of an instance costs the chain, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RestartCost {
-    /// Nothing: the instance does not vote.
+    /// The instance does not vote.
     Nothing,
-    /// Perhaps the next vote: the validator fetches blocks that it missed.
+    /// The validator is fetching blocks that it missed, and may be about to vote again.
     NextVote,
-    /// A vote.
+    /// The validator votes.
     Vote,
 }
 
-/// Returns what the restart of this instance costs the chain. A registry that has just started does not know yet which
-/// validators vote.
-fn cost(view: PlanContext<'_>, place: &ObservedInstance) -> RestartCost {
-    let is_known = view.now >= view.observed.rules.timings.unhealthy_after;
-    let mut seats = view.observed.seats.iter();
-    match seats.find(|seat| runs_as(seat, &place.label)) {
-        Some(seat) if !is_known || seat.condition.is_voting() => RestartCost::Vote,
+/// Returns what the restart of this instance costs the chain.
+fn restart_cost(view: PlanContext<'_>, instance: &ObservedInstance) -> RestartCost {
+    // A registry that has just started does not know yet which validators vote, so it assumes that
+    // all of them do.
+    let knows_voters = view.now >= view.observed.rules.timings.unhealthy_after;
+
+    let seats = &view.observed.seats;
+    match seats.iter().find(|seat| runs_as(seat, &instance.label)) {
+        Some(seat) if !knows_voters || seat.condition.is_voting() => RestartCost::Vote,
         Some(seat) if seat.is_catching_up => RestartCost::NextVote,
         _ => RestartCost::Nothing,
     }
 }
 
-/// Returns the node whose turn is next.
-fn next<'a>(view: PlanContext<'a>, rollout: &Rollout) -> Option<&'a ObservedInstance> {
-    let places = view.observed.instances.iter();
-    let others = places.filter(|place| rollout.others.contains(&place.label));
-    others.min_by_key(|place| {
-        let is_syncing = spares::is_syncing(view, &place.label);
-        (
-            is_syncing,
-            cost(view, place),
-            place.is_leader,
-            Reverse(place.node_number),
-        )
-    })
+/// Returns the instance whose turn is next, in the order that the module's documentation gives.
+fn next_instance<'a>(view: PlanContext<'a>, rollout: &Rollout) -> Option<&'a ObservedInstance> {
+    view.observed
+        .instances
+        .iter()
+        .filter(|instance| rollout.others.contains(&instance.label))
+        .min_by_key(|instance| {
+            (
+                spares::is_syncing(view, &instance.label),
+                restart_cost(view, instance),
+                instance.is_leader,
+                Reverse(instance.node_number),
+            )
+        })
 }
 
-/// Returns why a node must not be restarted now.
-fn hold(
+/// Returns why an instance must not be restarted now, or `None` if it may be.
+fn reason_to_wait(
     view: PlanContext<'_>,
     rollout: &Rollout,
-    place: &ObservedInstance,
+    instance: &ObservedInstance,
     plan: &Plan,
 ) -> Option<Hold> {
     let observed = view.observed;
-    let node = place.label.clone();
-    let cost = cost(view, place);
-    let has_failed = |turn: &Turn| turn.has_failed && !mutant!(RollbackNeedsCalm);
-    if rollout
+    let node = instance.label.clone();
+    let cost = restart_cost(view, instance);
+
+    // A node that already has its turn does not wait if its restart costs no vote. That includes a
+    // node that has failed with the new release: it did not vote, whatever it reports.
+    let has_failed_turn = |turn: &Turn| turn.has_failed && !mutant!(RollbackNeedsCalm);
+    let may_restart_at_once = rollout
         .turn
         .as_ref()
-        .is_some_and(|turn| cost != RestartCost::Vote || has_failed(turn))
-    {
-        // It did not vote with its release, whatever it reports.
+        .is_some_and(|turn| cost != RestartCost::Vote || has_failed_turn(turn));
+    if may_restart_at_once {
         return None;
     }
-    // A node may ignore that it is to stop, and the order is repeated for ever.
-    let changes = |action: &PlanAction| match action {
+
+    // Wait for other changes, but not for a stop or for the removal of a hung instance. A node may
+    // ignore such an order, which is then repeated forever and would block the upgrade.
+    let blocks_upgrade = |action: &PlanAction| match action {
         PlanAction::Probe | PlanAction::Dismiss(_) | PlanAction::Stop(_) => false,
         PlanAction::Remove { label, .. } => !observed
             .instances
             .iter()
-            .any(|place| place.label == *label && place.hung_since.is_some()),
+            .any(|other| other.label == *label && other.hung_since.is_some()),
         _ => true,
     };
     let is_busy = observed.pending_change.is_some()
         || !view.permits.allows(AutomaticOperation::Upgrade)
-        || spares::is_syncing(view, &place.label)
-        || plan.actions.iter().any(changes);
+        || spares::is_syncing(view, &instance.label)
+        || plan.actions.iter().any(blocks_upgrade);
     if is_busy && !mutant!(UpgradeBesideChange) {
         return Some(Hold::UpgradeNeedsCalm { node });
     }
+
     if cost == RestartCost::Nothing || mutant!(UpgradeBelowQuorum) {
         return None;
     }
-    let is_heard = |seat: &Seat| {
-        let heard = seat.last_seen_at;
-        heard.is_some_and(|at| observed.rules.is_recent(at, view.now))
+
+    let has_recent_report = |seat: &Seat| {
+        seat.last_seen_at
+            .is_some_and(|seen_at| observed.rules.is_recent(seen_at, view.now))
     };
-    let absent = observed.seats.iter().find(|seat| {
-        let votes = seat.was_recently_heard_from && seat.condition.is_voting();
-        match runs_as(seat, &place.label) {
-            // Only what it reports after its restart can prove it. On its way back it has its turn whatever it reports.
-            true => rollout.turn.is_none() && !is_heard(seat),
-            false => !votes,
+    let absent_validator = observed.seats.iter().find(|seat| {
+        if runs_as(seat, &instance.label) {
+            // The node itself must be reporting, because only its reports after the restart can
+            // prove the release. A node that is being rolled back has its turn regardless.
+            rollout.turn.is_none() && !has_recent_report(seat)
+        } else {
+            !seat.was_recently_heard_from || !seat.condition.is_voting()
         }
     });
-    // A release in which several validators do not catch up can still be replaced.
-    if let Some(absent) = absent.filter(|_| cost == RestartCost::Vote) {
+
+    // Only the restart of a voting validator waits for absent ones. Otherwise a release with which
+    // several validators cannot catch up could never be replaced.
+    if let Some(absent) = absent_validator
+        && cost == RestartCost::Vote
+    {
         let validator = absent.member.node_id.clone();
         return Some(Hold::UpgradeNeedsValidator { node, validator });
     }
-    let (n, quorum) = (observed.seats.len(), observed.current_quorum());
-    let votes = |seat: &&Seat| {
+
+    let validator_count = observed.seats.len();
+    let quorum = observed.current_quorum();
+    let votes_during_restart = |seat: &&Seat| {
         let may_vote = seat.condition.is_voting() || seat.is_catching_up;
-        !runs_as(seat, &place.label) && seat.was_recently_heard_from && may_vote
+        !runs_as(seat, &instance.label) && seat.was_recently_heard_from && may_vote
     };
-    let voting = observed.seats.iter().filter(votes).count();
-    let stops = voting < quorum && !rollout.allow_stop;
-    stops.then_some(Hold::UpgradeStopsChain {
+    let voting_during_restart = observed.seats.iter().filter(votes_during_restart).count();
+
+    let must_wait_for_quorum = voting_during_restart < quorum && !rollout.allow_stop;
+    must_wait_for_quorum.then_some(Hold::UpgradeStopsChain {
         node,
         lack: QuorumShortfall::Restart {
-            voting_during_restart: voting,
-            validator_count: n,
+            voting_during_restart,
+            validator_count,
             quorum,
         },
     })
 }
 
-/// Follows the node that was restarted.
-fn follow(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
+/// Plans the end of a restarted node's turn, or waits for its outcome.
+fn continue_turn(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
     let step = match &turn.stage {
         TurnStage::Gone => UpgradeStep::Skip(node),
@@ -268,41 +297,49 @@ fn follow(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
             let why = why.clone();
             UpgradeStep::Failed { node, why }
         }
-        TurnStage::Due | TurnStage::Away | TurnStage::Votes { .. } => match hurried(view, turn) {
-            Some(validator) => {
-                let why = Setback::AnotherFailed { validator };
-                UpgradeStep::Failed { node, why }
+        TurnStage::Due | TurnStage::Away | TurnStage::Votes { .. } => {
+            match other_failed_validator(view, turn) {
+                Some(validator) => {
+                    let why = Setback::AnotherFailed { validator };
+                    UpgradeStep::Failed { node, why }
+                }
+                None => return wait_for_turn_outcome(view, turn, plan),
             }
-            None => return wait(view, turn, plan),
-        },
+        }
     };
     plan.actions.push(PlanAction::Upgrade(step));
 }
 
-/// Returns the validator that has failed while the one whose turn it is takes too long.
-fn hurried(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> {
+/// Returns another validator that has failed, if the restarted validator has still not voted after
+/// [`SHORTENED_TURN_TIMEOUT`] although it would have a quorum to vote with.
+fn other_failed_validator(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> {
     let has_turn = |seat: &Seat| runs_as(seat, &turn.node);
-    let is_late = view.now >= turn.began + HURRIED_AFTER && turn.stage == TurnStage::Away;
+    let is_late = view.now >= turn.began + SHORTENED_TURN_TIMEOUT && turn.stage == TurnStage::Away;
     let seats = &view.observed.seats;
     if !is_late || !turn.has_quorum || !seats.iter().any(has_turn) {
         return None;
     }
-    let other = seats
+
+    let failed_seat = seats
         .iter()
         .find(|seat| has_failed(seat) && !has_turn(seat))?;
-    Some(other.member.node_id.clone())
+    Some(failed_seat.member.node_id.clone())
 }
 
-fn wait(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
+/// Records that the plan waits for the restarted node, and schedules the next check.
+fn wait_for_turn_outcome(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
     plan.wait_reasons
         .push(PlanWaitReason::Upgrade(Hold::UpgradeTurn { node }));
+
     if view.now < turn.until {
         plan.replan_by(turn.until);
     }
     plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
+
     match turn.stage {
-        // The reports of the others say whether its votes arrive.
+        // Ask for fresh heartbeats, in which the other validators report whether this node's votes
+        // arrive.
         TurnStage::Votes { proven_from } if view.now >= proven_from => {
             plan.actions.push(PlanAction::Probe);
         }

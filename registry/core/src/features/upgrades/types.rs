@@ -1,4 +1,7 @@
 //! The stored state, steps and events of an upgrade.
+//!
+//! Nodes are upgraded one at a time. A node's *turn* lasts from its restart until it has proven
+//! that it works with the target release.
 
 use std::{fmt, time::Duration};
 
@@ -14,20 +17,21 @@ use crate::types::{instance::CrashCause, plan::QuorumShortfall};
 /// The values that the declared release has had, as the store keeps them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenReleases {
-    /// The first one.
+    /// The first value. Nodes that no upgrade has touched run this release.
     pub baseline: String,
-    /// The last one that has had its upgrade, or needed none.
+    /// The last value that was handled: its upgrade was started, or it needed none.
     pub settled: String,
 }
 
-/// Longest name of a release, bytes: the longest path of Linux.
+/// Limit on the length of a release's name, in bytes. It equals the longest path on Linux.
 pub const MAX_RELEASE_LEN: usize = 4_096;
-/// Shortest and longest time, in seconds, in which an operator may want an upgraded node to vote. A process needs a few
-/// seconds to start; a conversion that takes a day is no restart any more.
+/// The shortest and longest time, in seconds, that an operator may give an upgraded node to vote. A
+/// process needs a few seconds to start, and a data conversion that takes a day is no longer a mere
+/// restart.
 pub const NODE_TIMEOUT_S: (u64, u64) = (5, 86_400);
-/// Shortest time in which a node must vote on its way back. Its release has proven itself, and a halted upgrade needs an
-/// operator.
-const WAY_BACK: Duration = Duration::from_secs(60);
+/// The least time that a node gets to vote after it is rolled back. It is generous, because the
+/// previous release has proven itself, and a timeout halts the upgrade until an operator steps in.
+const MIN_ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An upgrade, as the store keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,27 +40,29 @@ pub struct Upgrade {
     pub release: String,
     /// The release, as the operator named it.
     pub name: String,
-    /// The release before; `None`: the one of the settings.
+    /// The previous release, to which a rollback returns; `None` for the release of the settings.
     pub previous: Option<String>,
-    /// Phase.
+    /// The phase of the upgrade.
     pub phase: UpgradePhase,
     /// Whether the chain may stop while a validator is restarted.
     pub allow_stop: bool,
     /// Time in which a restarted node must vote.
     pub node_timeout: Duration,
-    /// Newest format of a data directory that the release before knows, by the registrations of its nodes.
+    /// Newest format of a data directory that the previous release supports, according to the
+    /// registrations of its nodes.
     pub data_format: u32,
-    /// Newest fork of Ethereum that the release before can follow from a record on.
+    /// Newest fork of Ethereum that the previous release can follow when a record activates it.
     #[serde(default)]
     pub fork: Fork,
-    /// Version of the parameter records that the release before can follow.
+    /// Version of the parameter records that the previous release can follow.
     #[serde(default)]
     pub params: u32,
     /// The managed node whose turn it is.
     pub turn: Option<NodeId>,
     /// The node that did not vote, and why.
     pub fault: Option<(NodeId, Setback)>,
-    /// Nodes that were down while the chain was halted, and get the target release without a turn.
+    /// Nodes that were down while the chain was halted, and so get the target release at once,
+    /// without a turn.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revived: Vec<NodeId>,
 }
@@ -77,16 +83,16 @@ impl Upgrade {
     /// Returns the time in which a restarted node must vote.
     pub(crate) fn turn_timeout(&self) -> Duration {
         match self.phase {
-            UpgradePhase::RollingBack => self.node_timeout.max(WAY_BACK),
+            UpgradePhase::RollingBack => self.node_timeout.max(MIN_ROLLBACK_TIMEOUT),
             _ => self.node_timeout,
         }
     }
 
-    /// Returns the release that a new node runs: one with which others have proven themselves.
+    /// Returns the release for a new node, which is one that has worked on other nodes.
     pub(crate) fn proven(&self) -> Option<&str> {
         match self.phase {
             UpgradePhase::Completed => Some(&self.release),
-            // The previous one has halted the chain.
+            // Nodes had to be revived, so the previous release has halted the chain.
             UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Halted
                 if !self.revived.is_empty() =>
             {
@@ -97,29 +103,29 @@ impl Upgrade {
     }
 }
 
-/// Why the turn of a node ends badly.
+/// Why the upgrade of a node failed, or cannot be rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Setback {
-    /// The process ended, or could not be started.
+    /// The process exited, or could not be started.
     ReleaseCrashed {
         /// The runtime's observation.
         how: CrashCause,
     },
-    /// The process runs, and did not report in time.
+    /// The process is running, but sent no heartbeat in time.
     ReleaseHangs {
         /// Seconds since the turn began.
         seconds: u64,
     },
-    /// The node reports, and did not vote in time.
+    /// The node sends heartbeats, but did not vote in time.
     ReleaseNotVoting {
         /// Seconds since the turn began.
         seconds: u64,
     },
-    /// The release does not speak with that of another validator, or lacks a fork of the chain.
+    /// The release shares no protocol version with another validator, or lacks a fork of the chain.
     ReleaseIncompatible,
-    /// Another validator failed before this one voted.
+    /// Another validator failed before the restarted node voted.
     AnotherFailed {
         /// The other validator.
         validator: NodeId,
@@ -178,22 +184,22 @@ impl fmt::Display for Setback {
 /// A step of an upgrade that the planner asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpgradeStep {
-    /// Stop this node, so that it is started again with the release that it is to run.
+    /// Stop this node, so that it is started again with the target release.
     Restart(NodeId),
-    /// The same without a turn, for a node that is down while the chain is halted.
+    /// Like `Restart`, but without a turn, for a node that is down while the chain is halted.
     Revive(NodeId),
-    /// The node has voted for a while.
+    /// End the turn, because the node has voted for long enough.
     Passed(NodeId),
-    /// Nobody wants the node to run any more.
+    /// End the turn, because the node is no longer meant to run.
     Skip(NodeId),
-    /// The node did not come back as it should.
+    /// Roll back or halt the upgrade, because the node did not return to service.
     Failed {
         /// The node.
         node: NodeId,
         /// What happened.
         why: Setback,
     },
-    /// Every node runs the release that it is to run.
+    /// End the upgrade, because every node runs the target release.
     Finish,
 }
 
@@ -202,36 +208,37 @@ pub enum UpgradeStep {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Hold {
-    /// The nodes of a halted chain were restarted together.
+    /// The failed nodes of a halted chain were restarted together, and must produce blocks first.
     UpgradeNeedsBlocks,
-    /// A node must vote for a while with its release.
+    /// The restarted node must vote for a while with the target release.
     UpgradeTurn {
         /// The node.
         node: NodeId,
     },
-    /// Another validator does not vote, or the registry does not hear the node itself.
+    /// Another validator does not vote, or the node itself has sent no recent heartbeat.
     UpgradeNeedsValidator {
         /// The node whose turn is next.
         node: NodeId,
         /// The validator.
         validator: NodeId,
     },
-    /// The validators are being changed, or nodes started or removed.
+    /// The validator set is being changed, or nodes are being started or removed.
     UpgradeNeedsCalm {
         /// The node whose turn is next.
         node: NodeId,
     },
-    /// The rest would be no quorum, and the operator has not allowed that.
+    /// The other validators would not form a quorum, and the operator has not allowed the chain to
+    /// stop.
     UpgradeStopsChain {
         /// The node whose turn is next.
         node: NodeId,
-        /// The arithmetic.
+        /// How many validators would vote, and how many the quorum needs.
         lack: QuorumShortfall,
     },
 }
 
 impl Hold {
-    /// Whether this most likely resolves by itself.
+    /// Returns whether the wait is likely to end without an operator.
     pub fn is_passing(&self) -> bool {
         !matches!(self, Self::UpgradeStopsChain { .. })
     }
@@ -268,11 +275,11 @@ impl fmt::Display for Hold {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum UpgradeEvent {
-    /// The operator wants another release.
+    /// An upgrade to another release was requested.
     UpgradeStarted {
         /// The release.
         release: String,
-        /// Number of nodes.
+        /// Number of managed nodes that the upgrade covers.
         nodes: usize,
     },
     /// A node is restarted with another release.
@@ -285,14 +292,14 @@ pub enum UpgradeEvent {
         /// The node.
         node: NodeId,
     },
-    /// A node did not vote with the release: every node goes back.
+    /// A node did not vote with the new release, so every node is rolled back.
     UpgradeFailed {
         /// The node.
         node: NodeId,
         /// What happened.
         why: Setback,
     },
-    /// A node cannot go back, or does not vote with the earlier release either.
+    /// A node cannot be rolled back, or does not vote with the earlier release either.
     UpgradeHalted {
         /// The node.
         node: NodeId,
@@ -367,13 +374,13 @@ impl fmt::Display for UpgradeEvent {
     }
 }
 
-/// An operator's decision about the upgrade under way.
+/// An operator's decision about the upgrade in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeChange {
     /// No further node is restarted.
     Pause,
-    /// The upgrade goes on.
+    /// The paused upgrade continues.
     Resume,
-    /// Every node goes back to the earlier release.
+    /// Every node is rolled back to the previous release.
     Abort,
 }

@@ -64,7 +64,8 @@ impl GovernanceProposalHandler<'_> {
         let is_recovering =
             self.state.recovery_in_progress.is_some() || has_pending_recovery_record;
 
-        // Without those owners the recovery never ends, so the refusal must not suggest a retry.
+        // A recovery that waits for missing owners never ends by itself, so the refusal must not
+        // suggest a retry.
         if is_recovering
             && let Some(cluster) =
                 snapshot::recovery_view(self.state, self.out.input_time.now, None)
@@ -224,13 +225,13 @@ impl GovernanceProposalHandler<'_> {
     ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
 
-        // Release 0.6 cannot read a record with the oldest release, but ends the rollback to 0.5
-        // with the record of short signatures.
+        // Release 0.6 cannot read a record that sets `oldest_release`. So a request for 0.6 becomes
+        // a record that enables short signatures, which also rules out a rollback to 0.5.
         let values = &mut request.new_values;
         if let Some(OldestRelease::V0_6) = values.oldest_release {
-            let compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
+            let has_compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
             let required = self.state.params(chain).newest().required_release();
-            if let Some(release) = required.or(compact_genesis.then_some(OldestRelease::V0_6)) {
+            if let Some(release) = required.or(has_compact_genesis.then_some(OldestRelease::V0_6)) {
                 let fault = ParamsFault::OldestReleaseNotHigher(release);
                 return Err(CallRefusal::ParamsRefused { fault });
             }

@@ -317,20 +317,20 @@ impl Registrar<'_> {
 
         // A validator refuses a genesis with a field that its release does not know. Compact storage
         // and short signatures both came with release 0.6.
-        let do_all_run = |release: OldestRelease| {
+        let all_validators_support = |release: OldestRelease| {
             validators.iter().all(|member| {
                 let node = self.state.nodes.by_key(&member.public_key);
                 node.is_some_and(|node| node.record.supported_versions.is_at_least(release))
             })
         };
         let mut template = self.settings.genesis.clone();
-        if do_all_run(OldestRelease::V0_6) {
+        if all_validators_support(OldestRelease::V0_6) {
             template = template.preferring_compact_storage();
             if self.settings.genesis_prefers_short_signatures() {
                 template = template.preferring_short_signatures();
             }
         }
-        if do_all_run(OldestRelease::NEWEST) {
+        if all_validators_support(OldestRelease::NEWEST) {
             template = template.preferring_newest_release();
         }
 

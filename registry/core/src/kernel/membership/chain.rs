@@ -40,7 +40,7 @@ pub const RECORD_LIFETIME_BLOCKS: u64 = 1_000;
 const MAX_BLOCKS_PER_SECOND: u64 = 100;
 /// Additional lifetime of a record that owners must approve: a day at the highest block rate.
 const APPROVAL_LIFETIME_BLOCKS: u64 = 86_400 * MAX_BLOCKS_PER_SECOND;
-/// The same for the record of a motion, which must not expire before the motion does.
+/// Additional lifetime of a record with a motion. The record must not expire before its motion.
 const MOTION_LIFETIME_BLOCKS: u64 = MOTION_LIFETIME.as_secs() * MAX_BLOCKS_PER_SECOND;
 /// A record that no block has carried within this time may be replaced. If the validators agree to
 /// a record, a block carries it at once.
@@ -52,7 +52,7 @@ pub const SLOW_RECORD_TIMEOUT: Now = Now::from_secs(600);
 /// A record is given up only when the chain is this many blocks beyond its expiry, because a node
 /// does not read the height and the epoch of its heartbeat at the same instant.
 const EXPIRY_SLACK_BLOCKS: u64 = 5;
-/// The same for the expiry of a motion, in seconds of the chain's timestamps.
+/// Likewise, a motion is given up only when the chain's timestamp is this far beyond its expiry.
 const EXPIRY_SLACK_S: u64 = 10;
 
 /// The chain, once its genesis is formed.
@@ -897,7 +897,7 @@ impl TrackedChain {
     }
 
     /// Advances the head's timestamp to one that an honest validator has reached without leaving
-    /// the epoch in force. So no block can have carried a motion that expires earlier.
+    /// the epoch in force. A motion that expires earlier can then not have been carried by a block.
     pub(super) fn note_head_timestamps(&mut self, reports: &[NodeChainReport]) {
         let in_force = &self.validators;
         let mut timestamps: Vec<u64> = reports
@@ -907,6 +907,7 @@ impl TrackedChain {
             .collect();
         timestamps.sort_unstable();
 
+        // Skip as many of the highest timestamps as there may be faulty validators.
         let possible_liars = self.min_credible_reports(in_force.len()) - 1;
         let credible = timestamps.into_iter().nth_back(possible_liars);
         self.head_timestamp = credible.or(self.head_timestamp);

@@ -37,9 +37,11 @@ pub(super) fn complete_governance(chain: &TrackedChain, record: &mut EpochRecord
     }
 }
 
-/// Returns the motion for a record: that of the newest proposal if it is open and makes the same
-/// change, or else a new one. Its lifetime counts from the head's timestamp, because blocks are
-/// checked against it. The registry's clock serves only while too few validators report one.
+/// Returns the motion for a record: the newest proposal's motion if that is still open and makes
+/// the same change, or else a new motion.
+///
+/// A new motion's lifetime counts from the head's timestamp, because its expiry is compared with
+/// block timestamps. The registry's clock is used only while too few validators report a timestamp.
 fn motion_for(chain: &TrackedChain, record: &EpochRecord, wall_ms: u64) -> Option<Motion> {
     let old = &chain.validators;
     let change = ProposedChange::of(old, record);
@@ -58,8 +60,8 @@ fn motion_for(chain: &TrackedChain, record: &EpochRecord, wall_ms: u64) -> Optio
     }
 
     let keys_to_bar = newly_barred(old.ownership(), record.ownership.as_deref());
-    let start = chain.head_timestamp.unwrap_or(wall_ms / 1_000);
-    Motion::new(old, start, keys_to_bar)
+    let lifetime_start_s = chain.head_timestamp.unwrap_or(wall_ms / 1_000);
+    Motion::new(old, lifetime_start_s, keys_to_bar)
 }
 
 /// Returns the approvals of the newest proposal that also hold for a new record, because both carry

@@ -14,37 +14,37 @@ pub(crate) const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(30);
 /// loop is replaced.
 pub(crate) const CRASH_LOOP_THRESHOLD: usize = 3;
 /// Restarts are a crash loop only once they have gone on for this long. An operator who corrects a
-/// setting may restart a node several times in less.
+/// setting may restart a node several times within a shorter time.
 const MIN_LOOP_DURATION: Duration = Duration::from_secs(15);
 
 /// A node's latest restarts, each within [`BACKOFF_RESET_AFTER`] of the one before.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RestartStreak {
-    restarts: usize,
-    first_at: Now,
-    last_at: Now,
+    restart_count: usize,
+    first_restart_at: Now,
+    last_restart_at: Now,
 }
 
 impl RestartStreak {
     /// Records that a new process of the node has registered.
     pub(crate) fn note_restart(&mut self, now: Now) {
-        if self.restarts == 0 || self.has_ended(now) {
-            self.restarts = 0;
-            self.first_at = now;
+        if self.restart_count == 0 || self.has_ended(now) {
+            self.restart_count = 0;
+            self.first_restart_at = now;
         }
-        self.restarts += 1;
-        self.last_at = now;
+        self.restart_count += 1;
+        self.last_restart_at = now;
     }
 
     /// Returns whether the restarts form a crash loop that still lasts.
     pub(crate) fn is_crash_loop(&self, now: Now) -> bool {
-        self.restarts >= CRASH_LOOP_THRESHOLD
-            && self.last_at >= self.first_at + MIN_LOOP_DURATION
+        self.restart_count >= CRASH_LOOP_THRESHOLD
+            && self.last_restart_at >= self.first_restart_at + MIN_LOOP_DURATION
             && !self.has_ended(now)
     }
 
     fn has_ended(&self, now: Now) -> bool {
-        now >= self.last_at + BACKOFF_RESET_AFTER
+        now >= self.last_restart_at + BACKOFF_RESET_AFTER
     }
 }
 

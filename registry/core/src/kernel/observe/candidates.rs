@@ -92,8 +92,9 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
     let is_departing = record.superseded_by.is_some()
         || record.requested_departure.is_some()
         || was_removed(state, record);
-    // The registry removes a node that it runs if that node's votes did not arrive. A node that was
-    // started by hand stays a candidate, because nobody would restart it.
+
+    // The registry removes a managed node that lost its seat because its votes did not arrive. A
+    // node that was started by hand stays a candidate, because nobody would restart it.
     let is_to_be_removed = state.fleet.managed_of(record).is_some()
         && state
             .validator_conduct

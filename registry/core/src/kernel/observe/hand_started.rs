@@ -98,15 +98,16 @@ fn may_still_lose_votes(state: &KernelState, node: &Node, now: Now) -> bool {
         return true;
     }
 
-    // A node that has caught up since its votes went missing was behind, so it had an outage, and
-    // that is over. The swap was decided `SWAP_INTERVAL` before `pause_ends_at`.
+    // If the node caught up after its votes went missing, the cause was an outage that has ended.
+    // The swap was decided `SWAP_INTERVAL` before `pause_ends_at`, and the votes had by then been
+    // missing for `LOST_VOTES_TIMEOUT`.
     let pause_ends_at = last_swap.next_replacement_allowed_at;
     let is_back_from_outage = node
         .volatile
         .caught_up_since
         .is_some_and(|since| since + LOST_VOTES_TIMEOUT + SWAP_INTERVAL > pause_ends_at);
 
-    // A spare does not vote, so only a seat can show that any other cause has ended. The node may
-    // have one as soon as another swap could correct that.
+    // A spare does not vote, so only giving it a seat can show that any other cause has ended.
+    // Allow that once the pause is over, when another swap could remove the node again.
     !is_back_from_outage && now < pause_ends_at
 }

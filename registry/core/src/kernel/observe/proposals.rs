@@ -95,7 +95,7 @@ pub(crate) fn follow_up(
             WITHDRAWAL
         }
 
-        // A swap of validators voids no motion, so a withdrawal that it displaced is repeated.
+        // A swap of validators leaves motions valid, so repeat a withdrawal that a swap displaced.
         (GovernanceProposalOutcome::Displaced(_), _)
             if is_withdrawal && chain.has_proposal_to_withdraw(head) =>
         {

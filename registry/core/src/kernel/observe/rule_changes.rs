@@ -112,8 +112,8 @@ fn check_releases_support(
         |versions: &SupportedVersions| versions.newest_params_version < change.version();
     let mut nodes = outdated_validators(state, chain, is_too_old);
 
-    // The end of rollback also concerns nodes without a seat. After the change, a spare of an
-    // earlier release could not take a seat, and an observer could not follow the chain.
+    // A change that rules out earlier releases also concerns nodes without a seat: a spare of such
+    // a release could not take a seat, and an observer could not follow the chain.
     let ends_rollback = change
         .request()
         .is_some_and(|request| request.new_values.ends_rollback());

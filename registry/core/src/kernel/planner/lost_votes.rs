@@ -57,6 +57,7 @@ impl ObservedCluster {
         now: Now,
     ) {
         let has_outage_of_its_own = |seat: &Seat| {
+            // A spare without an instance was started by hand, and is ready only if not cut off.
             let is_connected_spare = |spare: &Candidate| {
                 spare.instance.is_none() && spare.stage == CandidateStage::Ready
             };

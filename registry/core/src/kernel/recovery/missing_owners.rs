@@ -1,7 +1,7 @@
 //! Finds the owners without whom no recovery can end.
 //!
 //! A seat passes only to a node of its owner. If the owners with a running node hold fewer seats
-//! than a quorum, neither waiting nor an operator's decision gives the chain one.
+//! than a quorum, neither waiting nor an operator's decision can restore a quorum.
 
 use axolotl_common::owners::OwnerName;
 
@@ -13,8 +13,10 @@ pub(crate) fn missing_owners(cluster: &RecoveryClusterView<'_>) -> Option<Missin
     let set = cluster.epochs.set_in_force()?;
     let ownership = set.ownership()?;
 
-    let reachable_nodes = cluster.nodes.values().filter(|node| node.is_reachable());
-    let present_owners: Vec<&OwnerName> = reachable_nodes
+    let present_owners: Vec<&OwnerName> = cluster
+        .nodes
+        .values()
+        .filter(|node| node.is_reachable())
         .filter_map(|node| {
             let seat_owner = set.seat(&node.member.public_key).map(|seat| &seat.owner);
             let endorser = cluster.endorsements.endorser(ownership, &node.member);

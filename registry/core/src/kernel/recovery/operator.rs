@@ -402,7 +402,8 @@ impl Recovery {
     }
 }
 
-/// Returns `refusal`, unless it would suggest a recovery that cannot end without further owners.
+/// Returns [`RecoveryRefusal::OwnersMissing`] if owners are missing, and otherwise `refusal`, which
+/// would suggest that a recovery could end without them.
 fn unless_owners_are_missing(
     cluster: &RecoveryClusterView<'_>,
     refusal: RecoveryRefusal,

@@ -45,7 +45,7 @@ fn under_compose_a_directory_is_found_at_its_mount() {
         ("./b", true, "/backup"),
         ("s3://b/c", true, "s3://b/c"),
     ] {
-        let url = located(text.parse().unwrap(), is_in_compose);
+        let url = resolve_url(text.parse().unwrap(), is_in_compose);
         assert_eq!(url.to_string(), expected);
     }
 }

@@ -29,7 +29,7 @@ fn judged(body: &Value) -> Result<Vec<String>, Denied> {
 }
 
 #[test]
-fn a_node_of_a_compose_file_may_be_made_again() {
+fn a_node_of_a_compose_file_may_be_recreated() {
     assert_eq!(
         judged(&described()).unwrap(),
         ["axolotl_node1_data", "f00d"]
@@ -37,7 +37,7 @@ fn a_node_of_a_compose_file_may_be_made_again() {
 }
 
 #[test]
-fn a_container_gets_nothing_of_the_machine() {
+fn a_container_gets_no_access_to_the_host() {
     for (pointer, field, value) in [
         ("/HostConfig", "Privileged", json!(true)),
         // The engine does not regard the case.
@@ -98,7 +98,7 @@ fn a_container_gets_nothing_of_the_machine() {
 }
 
 #[test]
-fn volumes_and_networks_are_plain_ones() {
+fn volumes_and_networks_with_special_options_are_denied() {
     let labels = json!({ "org.axolotl.network": NET });
     let plain = json!({ "Name": "x", "Labels": labels });
     assert!(volume(plain.as_object().unwrap(), NET).is_ok());
@@ -125,41 +125,41 @@ fn volumes_and_networks_are_plain_ones() {
 #[test]
 fn only_what_a_registry_calls_passes() {
     for (method, path, expected) in [
-        ("GET", "/version", Needs::Nothing),
-        ("GET", "/v1.47/events", Needs::Nothing),
+        ("GET", "/version", Requirement::Nothing),
+        ("GET", "/v1.47/events", Requirement::Nothing),
         (
             "GET",
             "/v1.47/images/axolotl-node:latest/json",
-            Needs::Nothing,
+            Requirement::Nothing,
         ),
         (
             "GET",
             "/images/registry.example:5000/axolotl/node/json",
-            Needs::Nothing,
+            Requirement::Nothing,
         ),
         (
             "POST",
             "/v1.47/containers/create",
-            Needs::Body(Made::Container),
+            Requirement::Body(ObjectKind::Container),
         ),
         (
             "POST",
             "/v1.47/containers/f00d/start",
-            Needs::OwnContainer("f00d"),
+            Requirement::OwnContainer("f00d"),
         ),
         (
             "PUT",
             "/containers/node1/archive",
-            Needs::OwnContainer("node1"),
+            Requirement::OwnContainer("node1"),
         ),
         (
             "DELETE",
             "/volumes/axolotl_node5_data",
-            Needs::OwnVolume("axolotl_node5_data"),
+            Requirement::OwnVolume("axolotl_node5_data"),
         ),
     ] {
         let method: Method = method.parse().unwrap();
-        assert_eq!(needs(&method, path), Ok(expected), "{method} {path}");
+        assert_eq!(requirement(&method, path), Ok(expected), "{method} {path}");
     }
     for (method, path) in [
         ("POST", "/containers/node1/exec"),
@@ -177,6 +177,6 @@ fn only_what_a_registry_calls_passes() {
         ("GET", ""),
     ] {
         let method: Method = method.parse().unwrap();
-        assert!(needs(&method, path).is_err(), "{method} {path}");
+        assert!(requirement(&method, path).is_err(), "{method} {path}");
     }
 }

@@ -9,7 +9,7 @@ fn set(cores: &[usize]) -> CpuSet {
 }
 
 #[test]
-fn nodes_are_spread_over_the_processors_that_there_are() {
+fn nodes_are_spread_over_the_available_cores() {
     let all = set(&[0, 2, 3, 7]);
     let table: [(usize, u64, &[usize]); 6] = [
         (1, 1, &[2]),
@@ -20,7 +20,7 @@ fn nodes_are_spread_over_the_processors_that_there_are() {
         (9, 1, &[0, 2, 3, 7]),
     ];
     for (cores, number, expected) in table {
-        let found = part(&all, cores, number);
+        let found = cores_for_node(&all, cores, number);
         assert_eq!(found, set(expected), "{cores} for node{number}");
     }
 }

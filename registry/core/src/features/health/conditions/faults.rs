@@ -1,4 +1,5 @@
-//! The conditions that follow from the rest of the status, and those that only a replica or a command can observe.
+//! The conditions that are derived from the status apart from its warnings, and those that only a
+//! replica or a command can observe.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -22,10 +23,12 @@ use crate::{
     },
 };
 
-/// A routine replacement ends within this, and must wake nobody.
-const REPLACEMENT_S: u64 = 60;
-/// A new seat waits for a state sync, and with offline keys for the change delay.
-const NEW_SEAT_S: u64 = 900;
+/// The alert delay for a failed node. A routine replacement ends within this time, and must not
+/// page anyone.
+const REPLACEMENT_ALERT_DELAY_S: u64 = 60;
+/// The alert delay for an unfilled seat. A new validator waits for its state sync and, on a chain
+/// with offline keys, for the change delay.
+const NEW_SEAT_ALERT_DELAY_S: u64 = 900;
 
 /// A condition that is not among the `warnings` of the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
@@ -50,7 +53,7 @@ pub enum ChainFault {
         /// Desired number of validators.
         target: usize,
     },
-    /// A zone is reserved.
+    /// A zone is reserved for maintenance.
     Maintenance {
         /// The zone.
         zone: Zone,
@@ -74,7 +77,7 @@ pub enum ChainFault {
     },
     /// A node has failed.
     NodeFailed(NodeDetail),
-    /// Peers reach a node that the registry does not hear.
+    /// A node's peers reach it, but its heartbeats do not reach the registry.
     NodeUnreachable(NodeDetail),
     /// A node must not vote.
     NodeUnfit(NodeDetail),
@@ -89,7 +92,7 @@ pub enum ChainFault {
     },
     /// A command finds the gateway unready.
     Gateway {
-        /// What it has found.
+        /// The gateway's state, as the command found it.
         state: String,
     },
     /// A gateway reports that its TLS certificate has expired.
@@ -106,8 +109,10 @@ pub struct NodeDetail {
 impl ChainFault {
     /// Declares each fault as a condition.
     pub fn declarations() -> Vec<HealthConditionDeclaration> {
-        let (critical, warning) = (AlertPolicy::critical, AlertPolicy::warning);
-        let not_replaced = warning("AxolotlNodeNotReplaced").with_delay_s(REPLACEMENT_S);
+        let critical = AlertPolicy::critical;
+        let warning = AlertPolicy::warning;
+        let not_replaced =
+            warning("AxolotlNodeNotReplaced").with_delay_s(REPLACEMENT_ALERT_DELAY_S);
         let margin = |voting| QuorumMargin {
             validators: 4,
             voting,
@@ -118,8 +123,10 @@ impl ChainFault {
             detail: detail.to_owned(),
         };
         let zone = || "eu-1".parse::<Zone>().expect("a valid name");
+
         vec![
-            // A halt has lasted already; the delay lets the nodes report its cause.
+            // A halt is declared only after some time without blocks. The short delay lets the
+            // nodes report its cause.
             critical("AxolotlChainHalted")
                 .with_delay_s(3)
                 .declare(&Self::Halted(ChainHalt {
@@ -138,7 +145,7 @@ impl ChainFault {
                 cause: "timed out".to_owned(),
             }),
             warning("AxolotlNoFailureTolerated")
-                .with_delay_s(REPLACEMENT_S)
+                .with_delay_s(REPLACEMENT_ALERT_DELAY_S)
                 .declare(&Self::MarginUsedUp(margin(3))),
             warning("AxolotlUpgradeHalted")
                 .fails_strict()
@@ -149,7 +156,7 @@ impl ChainFault {
                 .fails_strict()
                 .declare(&Self::CertificateExpired),
             not_replaced
-                .with_delay_s(NEW_SEAT_S)
+                .with_delay_s(NEW_SEAT_ALERT_DELAY_S)
                 .fails_strict()
                 .declare(&Self::SeatsMissing {
                     voting: 2,
@@ -214,11 +221,11 @@ impl fmt::Display for ChainFault {
                 "zone {zone}: all its nodes have failed: {}",
                 join_labels(nodes, ", ")
             ),
-            Self::NodeFailed(one)
-            | Self::NodeUnreachable(one)
-            | Self::NodeUnfit(one)
-            | Self::NotVoting(one)
-            | Self::Equivocating(one) => write!(f, "{}: {}", one.node, one.detail),
+            Self::NodeFailed(fault)
+            | Self::NodeUnreachable(fault)
+            | Self::NodeUnfit(fault)
+            | Self::NotVoting(fault)
+            | Self::Equivocating(fault) => write!(f, "{}: {}", fault.node, fault.detail),
             Self::StoreUnavailable { cause } => {
                 write!(f, "a registry replica cannot heal the chain: {cause}")
             }
@@ -236,153 +243,160 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
         .as_deref()
         .cloned()
         .map(ChainFault::Halted);
-    let upgrade = status
+    let halted_upgrade = status
         .upgrade
         .as_ref()
-        .filter(|upgrade| upgrade.phase == UpgradePhase::Halted);
-    let upgrade = upgrade.map(|upgrade| ChainFault::UpgradeHalted {
-        why: upgrade.fault.clone().unwrap_or_default(),
-    });
-    let mut found = Vec::from_iter(halted.iter().chain(&upgrade).map(raise));
-    found.extend(of_seats(status));
-    found.extend(of_spares(status));
-    found.extend(status.maintenance.iter().map(|reserved| {
-        let mut condition = raise(&ChainFault::Maintenance {
-            zone: reserved.zone.clone(),
+        .filter(|upgrade| upgrade.phase == UpgradePhase::Halted)
+        .map(|upgrade| ChainFault::UpgradeHalted {
+            why: upgrade.fault.clone().unwrap_or_default(),
         });
-        // Programs for earlier releases look for this code in `failed_checks`.
-        if reserved.phase == MaintenancePhase::Expired {
+
+    let mut conditions = Vec::from_iter(halted.iter().chain(&halted_upgrade).map(raise));
+    conditions.extend(of_seats(status));
+    conditions.extend(of_spares(status));
+    conditions.extend(status.maintenance.iter().map(|reservation| {
+        let mut condition = raise(&ChainFault::Maintenance {
+            zone: reservation.zone.clone(),
+        });
+        // Programs written for earlier releases look for this code in `failed_checks`.
+        if reservation.phase == MaintenancePhase::Expired {
             condition.fails_status_check_from = Some(StatusCheckStrictness::Check);
         }
         condition
     }));
-    found
+    conditions
 }
 
+/// Returns the conditions about too few voting validators, or too few nodes to fill the seats.
 fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
     let target = status.target_nodes;
-    let known = QuorumMargin::of(status);
-    let margin = known.unwrap_or(QuorumMargin {
+    let known_margin = QuorumMargin::of(status);
+    let margin = known_margin.unwrap_or(QuorumMargin {
         validators: target,
         voting: 0,
         quorum: status.quorum,
     });
-    let is_only_halted = status.healing_readiness.chain_halt.is_some() && margin.has_quorum();
-    if !status.consensus_possible && !is_only_halted {
-        let is_starting = known.is_none() || status.awaits_heartbeats();
+
+    // A halt has its own condition, and is not a lost quorum while enough validators vote.
+    let is_halted_with_quorum =
+        status.healing_readiness.chain_halt.is_some() && margin.has_quorum();
+    if !status.consensus_possible && !is_halted_with_quorum {
+        let is_starting = known_margin.is_none() || status.awaits_heartbeats();
         return vec![raise(&ChainFault::QuorumLost(margin)).quiet_if(is_starting)];
     }
+
+    // Validators that are absent for a maintenance do not count as missing.
     let excused = planned_absences(status)
         .filter(|node| node.role == Role::Validator)
         .count();
     let voting = status.nodes.values().filter(|node| node.voting).count();
+
+    let is_margin_used_up = margin.is_used_up() && margin.voting + excused < margin.validators;
+    let are_nodes_missing = !has_target_nodes(status, |node| status.is_under_maintenance(node));
+    let are_seats_missing = voting + excused < target && !mutant!(SeatsNotCounted);
     let faults = [
-        (margin.is_used_up() && margin.voting + excused < margin.validators)
-            .then_some(ChainFault::MarginUsedUp(margin)),
-        (!has_target_nodes(status, |node| status.is_under_maintenance(node)))
-            .then_some(ChainFault::NodesMissing { target }),
-        (voting + excused < target && !mutant!(SeatsNotCounted))
-            .then_some(ChainFault::SeatsMissing { voting, target }),
+        is_margin_used_up.then_some(ChainFault::MarginUsedUp(margin)),
+        are_nodes_missing.then_some(ChainFault::NodesMissing { target }),
+        are_seats_missing.then_some(ChainFault::SeatsMissing { voting, target }),
     ];
     faults.iter().flatten().map(raise).collect()
 }
 
-/// Spares that the registry is syncing raise no warning, and are not ready either.
+/// Returns a quiet condition if too few spares are ready and no warning says so. That happens while
+/// the registry is syncing spares: they raise no warning, but are not ready either.
 fn of_spares(status: &StatusResponse) -> Option<HealthCondition> {
     let SpareStatus {
         desired_count: wanted,
         ready_count: ready,
     } = status.spares;
-    let excused = planned_absences(status).filter(|node| {
-        node.is_approved_for_seat && matches!(node.role, Role::Learner | Role::Standby)
-    });
+    let excused = planned_absences(status)
+        .filter(|node| {
+            node.is_approved_for_seat && matches!(node.role, Role::Learner | Role::Standby)
+        })
+        .count();
     let code = Warning::SparesMissing {
         ready,
         wanted,
         managed: true,
     }
     .code();
-    let is_news =
-        ready + excused.count() < wanted && status.warnings.iter().all(|one| one.code != code);
-    is_news.then(|| {
-        raise(Notice::new(
-            code,
-            format!("{ready} of {wanted} spares ready"),
-        ))
-        .quiet_if(true)
+
+    let is_unreported_shortage =
+        ready + excused < wanted && status.warnings.iter().all(|warning| warning.code != code);
+    is_unreported_shortage.then(|| {
+        let notice = Notice::new(code, format!("{ready} of {wanted} spares ready"));
+        raise(notice).quiet_if(true)
     })
 }
 
 /// Returns the faults of zones and nodes.
 pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
-    let lost = lost_zones(status);
-    let mut found = Vec::from_iter(lost.iter().map(|(zone, nodes)| {
+    let failed_zones = lost_zones(status);
+    let mut conditions = Vec::from_iter(failed_zones.iter().map(|(zone, nodes)| {
         raise(&ChainFault::ZoneFailed {
             zone: (*zone).clone(),
             nodes: nodes.iter().map(|node| node.id.clone()).collect(),
         })
     }));
-    let is_single = |node: &&NodeStatus| {
-        node.state != NodeState::Failed
-            || node
+
+    for node in status.nodes.values() {
+        let has_failed_with_zone = node.state == NodeState::Failed
+            && node
                 .zone
                 .as_ref()
-                .is_none_or(|zone| !lost.contains_key(zone))
-    };
-    for node in status
-        .nodes
-        .values()
-        .filter(is_single)
-        .filter(|node| !status.is_under_maintenance(&node.id))
-    {
-        let about = |detail: &str| NodeDetail {
+                .is_some_and(|zone| failed_zones.contains_key(zone));
+        if has_failed_with_zone || status.is_under_maintenance(&node.id) {
+            continue;
+        }
+
+        let node_detail = |detail: &str| NodeDetail {
             node: node.id.clone(),
             detail: detail.to_owned(),
         };
-        let state = about(
+        let state_detail = node_detail(
             node.state_explanation
                 .as_deref()
                 .unwrap_or("no further detail"),
         );
-        let of_state = match node.state {
-            NodeState::Failed => Some(ChainFault::NodeFailed(state)),
-            NodeState::Unreachable => Some(ChainFault::NodeUnreachable(state)),
-            NodeState::Unfit => Some(ChainFault::NodeUnfit(state)),
+        let state_fault = match node.state {
+            NodeState::Failed => Some(ChainFault::NodeFailed(state_detail)),
+            NodeState::Unreachable => Some(ChainFault::NodeUnreachable(state_detail)),
+            NodeState::Unfit => Some(ChainFault::NodeUnfit(state_detail)),
             _ => None,
         };
-        let of_symptom = node
-            .voting_fault
-            .as_ref()
-            .map(|symptom| match symptom.code {
-                VotingFaultCode::Equivocating => {
-                    ChainFault::Equivocating(about(&symptom.description))
-                }
-                VotingFaultCode::NotVoting => ChainFault::NotVoting(about(&symptom.description)),
+        let voting_fault = node.voting_fault.as_ref().map(|fault| {
+            let detail = node_detail(&fault.description);
+            match fault.code {
+                VotingFaultCode::Equivocating => ChainFault::Equivocating(detail),
+                VotingFaultCode::NotVoting => ChainFault::NotVoting(detail),
+            }
+        });
+
+        for fault in state_fault.iter().chain(&voting_fault) {
+            conditions.push(HealthCondition {
+                node: Some(node.id.clone()),
+                ..raise(fault)
             });
-        found.extend(
-            of_state
-                .iter()
-                .chain(&of_symptom)
-                .map(|fault| HealthCondition {
-                    node: Some(node.id.clone()),
-                    ..raise(fault)
-                }),
-        );
+        }
     }
-    found
+    conditions
 }
 
-/// Returns the zones of which several nodes have failed and none is left, with these nodes: one cause, and one alert.
+/// Returns each zone in which several nodes have failed and none is left, with those nodes. Their
+/// failures have one cause, and so get one alert.
 fn lost_zones(status: &StatusResponse) -> BTreeMap<&Zone, Vec<&NodeStatus>> {
+    let expected_nodes = status
+        .nodes
+        .values()
+        .filter(|node| node.state != NodeState::Stopped && !status.is_under_maintenance(&node.id));
+
     let mut zones = BTreeMap::<&Zone, Vec<&NodeStatus>>::new();
-    let nodes = status.nodes.values();
-    for node in nodes
-        .filter(|node| node.state != NodeState::Stopped && !status.is_under_maintenance(&node.id))
-    {
+    for node in expected_nodes {
         if let Some(zone) = &node.zone {
             zones.entry(zone).or_default().push(node);
         }
     }
+
     let has_failed = |node: &&NodeStatus| node.state == NodeState::Failed;
     zones.retain(|_, nodes| nodes.len() > 1 && nodes.iter().all(has_failed));
     zones

@@ -6,14 +6,14 @@ use axolotl_common::{
 };
 use serde::Serialize;
 
-/// Validators of the epoch in force, as the registry hears them.
+/// How many validators of the current epoch vote, as far as the registry knows, and how many must.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct QuorumMargin {
-    /// Validators of the epoch.
+    /// The number of validators in the epoch.
     pub validators: usize,
-    /// Those that report in time and whose votes arrive.
+    /// The number of validators that report in time and whose votes arrive.
     pub voting: usize,
-    /// Votes that decide a block.
+    /// The number of votes that decide a block.
     pub quorum: usize,
 }
 
@@ -21,6 +21,7 @@ impl QuorumMargin {
     /// Returns the margin; `None` before the genesis is formed.
     pub fn of(status: &StatusResponse) -> Option<Self> {
         status.chain_id?;
+
         let is_validator = |node: &&NodeStatus| node.role == Role::Validator;
         let validators = status.nodes.values().filter(is_validator);
         let voting = validators
@@ -33,12 +34,12 @@ impl QuorumMargin {
         })
     }
 
-    /// Whether blocks can be decided.
+    /// Returns whether blocks can be decided.
     pub fn has_quorum(&self) -> bool {
         self.voting >= self.quorum
     }
 
-    /// Whether the next failure stops the chain, although the chain is made to bear one.
+    /// Returns whether the next failure halts a chain that has enough validators to tolerate one.
     pub fn is_used_up(&self) -> bool {
         self.voting == self.quorum && self.validators > self.quorum
     }
@@ -51,21 +52,23 @@ pub fn planned_absences(status: &StatusResponse) -> impl Iterator<Item = &NodeSt
     })
 }
 
-/// Whether as many nodes as the target are healthy or `is_excused`, not counting spares and observers.
+/// Returns whether at least the target number of nodes are healthy or `is_excused`. Spares and
+/// observers do not count.
 pub fn has_target_nodes(status: &StatusResponse, is_excused: impl Fn(&NodeId) -> bool) -> bool {
-    let present = status
+    let present_nodes = status
         .nodes
         .values()
         .filter(|node| node.is_healthy || is_excused(&node.id));
-    let with = |roles: &[Role]| {
-        present
+    let count_with_role = |roles: &[Role]| {
+        present_nodes
             .clone()
             .filter(|node| roles.contains(&node.role))
             .count()
     };
-    with(&[Role::Validator])
-        + with(&[Role::Learner, Role::Standby]).saturating_sub(status.spares.desired_count)
-        >= status.target_nodes
+
+    let validators = count_with_role(&[Role::Validator]);
+    let candidates = count_with_role(&[Role::Learner, Role::Standby]);
+    validators + candidates.saturating_sub(status.spares.desired_count) >= status.target_nodes
 }
 
 #[cfg(test)]
@@ -78,7 +81,7 @@ mod tests {
             ((4, 4, 3), true, false),
             ((4, 3, 3), true, true),
             ((4, 2, 3), false, false),
-            // Three validators never bear a failure: nothing is used up.
+            // Three validators never tolerate a failure: nothing is used up.
             ((3, 3, 3), true, false),
             ((7, 5, 5), true, true),
         ];

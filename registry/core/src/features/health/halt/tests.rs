@@ -81,7 +81,7 @@ fn a_validator_that_crashes_on_a_full_disk_is_not_called_partitioned() {
 }
 
 #[test]
-fn a_spare_names_the_full_disk_that_has_silenced_its_neighbours() {
+fn a_spares_report_reveals_the_full_disk_of_silent_validators_on_its_machine() {
     on_halting_site(&[1, 1, 2, 3, 1], |site| {
         (1..=5).for_each(|node| report(site, node, "resources", resources(1 << 33)));
         site.pass(5);
@@ -111,7 +111,7 @@ fn a_full_disk_is_reported_after_its_node_has_been_given_up() {
 }
 
 #[test]
-fn the_machine_that_speaks_is_not_called_off() {
+fn a_zone_with_a_registry_replica_is_not_reported_as_down() {
     on_halting_site(&[1, 1, 2, 3], |site| {
         let replicas = vec![ReplicaStatus {
             url: "https://m3:9443".to_owned(),

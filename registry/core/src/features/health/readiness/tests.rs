@@ -246,7 +246,7 @@ proptest! {
 
     /// Whichever zones fail, as many as are tolerated leave a quorum, and of one more some choice does not.
     #[test]
-    fn so_many_zones_may_fail_whichever_they_are(machines in prop::collection::vec(0..7u8, 1..11)) {
+    fn tolerated_zone_failures_is_the_most_that_always_leaves_a_quorum(machines in prop::collection::vec(0..7u8, 1..11)) {
         let zones = status_of(&machines, &[], FaultModel::Crash).zones.unwrap();
         let quorum = QuorumRule::Byzantine.quorum(machines.len());
         let keeps_quorum = |lost: u32| machines.iter().filter(|machine| lost & (1 << **machine) == 0).count() >= quorum;

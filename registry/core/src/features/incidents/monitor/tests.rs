@@ -129,7 +129,7 @@ fn heartbeats_become_samples() {
 }
 
 #[test]
-fn a_registry_that_hears_nobody_blames_nobody() {
+fn silence_of_all_validators_opens_no_incident() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     (0..4).for_each(|_| cluster.round(&[]));

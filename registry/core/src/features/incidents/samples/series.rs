@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Time between two samples: two heartbeats, so that each sample has a new one.
+/// Time between two samples: two heartbeats, so that each sample sees a new heartbeat.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Samples that are kept as they were taken: an hour.
 pub(super) const FINE_ROWS: u64 = 360;
 /// Samples that are combined into one row of the day: five minutes.
 pub(super) const SAMPLES_PER_COARSE_ROW: u64 = 30;
-/// Rows of the day.
+/// The number of five-minute rows in a day.
 pub(super) const COARSE_ROWS: u64 = 288;
 /// Samples in a day.
 pub(super) const SAMPLES_PER_DAY: u64 = COARSE_ROWS * SAMPLES_PER_COARSE_ROW;
@@ -43,8 +43,8 @@ impl Rollup {
     }
 }
 
-/// A number in 16 bits, as an 11-bit mantissa and a binary exponent: exact below 2,048, within 0.1% up to 2 × 10¹², and
-/// saturating above.
+/// A number in 16 bits, as an 11-bit mantissa and a binary exponent: exact below 2,048, within 0.1%
+/// up to 2 × 10¹², and saturating above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Packed(u16);
 
@@ -70,7 +70,7 @@ impl Packed {
     }
 }
 
-/// The newest rows, by their number.
+/// A ring buffer of the newest rows, addressed by row number.
 #[derive(Debug)]
 struct Ring<const N: usize> {
     rows: Box<[[Packed; N]]>,
@@ -95,9 +95,11 @@ impl<const N: usize> Ring<N> {
 
     fn get(&self, number: u64, column: usize) -> Option<u64> {
         let length = self.rows.len() as u64;
-        self.newest
-            .checked_sub(number)
-            .filter(|age| *age < length)?;
+        let age = self.newest.checked_sub(number)?;
+        if age >= length {
+            return None;
+        }
+
         self.rows[(number % length) as usize][column].get()
     }
 }
@@ -128,6 +130,7 @@ impl<const N: usize> Series<N> {
     /// Adds a sample, and updates the row of its five minutes.
     pub(super) fn put(&mut self, sample: u64, values: [Option<u64>; N], rollups: [Rollup; N]) {
         self.fine.put(sample, values.map(Packed::new));
+
         let row = sample / SAMPLES_PER_COARSE_ROW;
         let combined = std::array::from_fn(|column| {
             let samples = row * SAMPLES_PER_COARSE_ROW..=sample;

@@ -24,13 +24,13 @@ fn take(samples: &mut Samples, sample: u64, beats: &[Heartbeat], validators: usi
     let at = time_of(sample);
     let reading = |(place, beat)| NodeReading {
         beat,
-        at,
+        received_at: at,
         is_validator: place < validators,
-        votes: place < validators,
+        is_voting: place < validators,
     };
     let readings: Vec<_> = beats.iter().enumerate().map(reading).collect();
     assert!(samples.is_due(at));
-    samples.take(at, &readings, Worst::default());
+    samples.take(at, &readings, WorstSinceLastSample::default());
     assert!(!samples.is_due(at + SAMPLE_INTERVAL / 2));
 }
 

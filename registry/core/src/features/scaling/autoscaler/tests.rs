@@ -48,7 +48,7 @@ fn observers_grow_with_the_load_and_shrink_after_it() {
 }
 
 #[test]
-fn an_operator_sets_the_least_number() {
+fn an_operator_sets_the_minimum_number_of_observers() {
     let rules = ObserverRules {
         min: 1,
         target: None,
@@ -61,7 +61,7 @@ fn an_operator_sets_the_least_number() {
 }
 
 #[test]
-fn those_that_run_at_a_start_stay_until_the_load_is_known_to_be_low() {
+fn observers_running_at_startup_stay_until_the_load_is_known_to_be_low() {
     let (rules, mut now) = (rules(50, 6), Now::ZERO);
     let mut scaling = Scaling::restored(0, 4, &rules);
     assert_eq!(follow(&mut scaling, &rules, &mut now, 60, |_| 60), [4]);

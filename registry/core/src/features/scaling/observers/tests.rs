@@ -25,8 +25,8 @@ fn observed(world: &World, reads: &[u32], wanted: usize) -> PlanInput {
             label: place.label.clone(),
             number,
             is_ready: number > 5,
-            serves: false,
-            reads: *reads,
+            serves_history: false,
+            reads_per_second: *reads,
         });
         observed.kernel.instances.push(place);
     }
@@ -70,7 +70,7 @@ fn missing_observers_are_added_and_idle_ones_go_first() {
 }
 
 #[test]
-fn validators_come_first() {
+fn observers_are_not_scaled_while_a_validator_has_failed() {
     let world = World::new(4, 10, true);
     let table: [(&[u32], usize); 2] = [(&[], 2), (&[1, 1], 0)];
     for (reads, wanted) in table {
@@ -92,7 +92,7 @@ fn validators_come_first() {
 }
 
 #[test]
-fn one_that_is_useless_is_replaced_and_one_with_a_seat_is_left_alone() {
+fn an_observer_that_is_being_removed_or_has_a_seat_is_not_counted() {
     let world = World::new(4, 10, true);
     let mut observed = observed(&world, &[1, 1], 1);
     observed.kernel.instances[4].removal_reason = Some(RemovalReason::Silent);

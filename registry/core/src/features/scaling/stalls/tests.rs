@@ -8,13 +8,13 @@ type Review = (u64, bool, Option<u64>);
 /// Returns whether a node has stalled after these reviews.
 fn stalls(mut spares: Spares, has_voted: bool, reviews: &[Review]) -> bool {
     let label = NodeId::numbered(5);
-    for (second, is_sound, height) in reviews {
+    for (second, is_ready_or_upgrading, height) in reviews {
         let report = SpareReport {
             label: label.clone(),
-            is_sound: *is_sound,
+            is_ready_or_upgrading: *is_ready_or_upgrading,
             is_excused: false,
             has_voted,
-            position: height.map(Height),
+            height: height.map(Height),
         };
         spares.review(vec![report], TIMEOUT, Now::from_secs(*second));
     }

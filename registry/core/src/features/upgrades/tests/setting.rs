@@ -21,7 +21,7 @@ fn drift(network: &mut Network) -> Option<String> {
 }
 
 #[test]
-fn a_new_value_upgrades_once_although_an_outdated_replica_takes_over() {
+fn a_declared_release_is_rolled_out_once_even_if_an_outdated_replica_takes_over() {
     let mut network = declaring(4);
     network.restart_registry();
     network.declare("good", true);
@@ -37,7 +37,7 @@ fn a_new_value_upgrades_once_although_an_outdated_replica_takes_over() {
 }
 
 #[test]
-fn a_bad_value_goes_back_to_the_baseline_and_is_not_tried_again() {
+fn a_bad_declared_release_is_rolled_back_to_the_baseline_and_not_retried() {
     let mut network = declaring(4);
     network.declare("crashes", true);
     run_to(&mut network, UpgradePhase::RolledBack);
@@ -54,7 +54,7 @@ fn a_bad_value_goes_back_to_the_baseline_and_is_not_tried_again() {
 }
 
 #[test]
-fn a_value_never_stops_the_chain_and_a_command_wins_until_it_changes() {
+fn a_declared_release_never_stops_the_chain_and_yields_to_an_operators_upgrade() {
     let mut network = declaring(3);
     network.declare("hangs", true);
     assert_eq!(network.phase(), None);
@@ -66,7 +66,7 @@ fn a_value_never_stops_the_chain_and_a_command_wins_until_it_changes() {
 }
 
 #[test]
-fn a_value_waits_for_an_open_upgrade_and_resumes_none() {
+fn a_declared_release_waits_for_an_open_upgrade_and_does_not_resume_a_paused_one() {
     let mut network = declaring(4);
     network.upgrade("good", false).unwrap();
     network.change(UpgradeChange::Pause).unwrap();
